@@ -1,4 +1,4 @@
-//! Making batches: for our producer and for the broker's own logs.
+//! Builds batches for the producer client and for the broker's own logs.
 
 use bytes::Bytes;
 
@@ -11,7 +11,7 @@ use super::record::{Header, RecordParts};
 use super::validate::ValidatedBatch;
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
-/// What a batch is to be, besides its records. The default is a producer's plain batch.
+/// The properties of a batch other than its records. The default is a producer's plain batch.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchOptions {
     /// 0 from producers; the log fills in the real one.
@@ -39,12 +39,12 @@ impl Default for BatchOptions {
     }
 }
 
-/// Collects records into one batch. Lives with whoever fills it; the records are written once, and
-/// an uncompressed batch is handed out without a copy.
+/// Collects records into one batch. The records are written once, and an uncompressed batch is
+/// handed out without a copy.
 #[derive(Debug)]
 pub struct BatchBuilder {
     options: BatchOptions,
-    /// Room for the header, then the records, not compressed.
+    /// Space for the header, then the records, not compressed.
     buffer: Vec<u8>,
     record_count: i32,
     last_offset_delta: i32,
@@ -79,7 +79,7 @@ impl BatchBuilder {
         self.append_at(offset_delta, timestamp, key, value, headers);
     }
 
-    /// Appends a record that far behind the base offset, which may leave a gap.
+    /// Appends a record at `offset_delta` from the base offset, which may leave a gap.
     pub fn append_at(
         &mut self,
         offset_delta: i32,
@@ -106,7 +106,7 @@ impl BatchBuilder {
         self.max_timestamp = self.max_timestamp.max(timestamp);
     }
 
-    /// Bytes of the batch, not compressed, if this record were appended: to decide before.
+    /// Returns the batch's uncompressed size if this record were appended.
     pub fn size_with(
         &self,
         timestamp: Timestamp,
@@ -181,7 +181,7 @@ impl BatchBuilder {
         ValidatedBatch::new(*batch.header(), bytes.clone(), 0)
     }
 
-    /// The header but for the length and the CRC.
+    /// The header except for the length and the CRC.
     fn header(&self) -> BatchHeader {
         let options = &self.options;
         let timestamp_type = match options.log_append_time {

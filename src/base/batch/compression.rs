@@ -22,8 +22,8 @@ use super::walk::RecordSource;
 /// and a shard does nothing else while it reads them.
 pub const DECOMPRESSED_SIZE_MAX: usize = 128 * 1024 * 1024;
 
-/// Largest zstd window: what level 22, the highest that Kafka's clients offer, declares. The memory
-/// is touched only as far as data is decompressed into it.
+/// Largest zstd window: that of level 22, the highest that Kafka's clients offer. The memory is
+/// touched only as far as data is decompressed into it.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 /// Bytes decompressed at a time. An LZ4 block or a sized zstd frame that fits needs no copy.
@@ -82,7 +82,7 @@ impl Codec {
     }
 }
 
-/// A codec and how hard it tries.
+/// A codec and its level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Compression {
     pub codec: Codec,
@@ -124,8 +124,8 @@ impl Compression {
     }
 }
 
-/// Decompresses batches, one at a time, and keeps its memory for the next. One a shard; a new one
-/// is free until it meets a compressed batch.
+/// Decompresses batches, one at a time, and keeps its memory for the next. Each shard has one. A
+/// new one allocates nothing until it gets a compressed batch.
 #[derive(Default)]
 pub struct Decompressor {
     window: Vec<u8>,
@@ -147,7 +147,7 @@ impl Decompressor {
     /// The records of `batch` for [`super::RecordIter`]: its own bytes if they are not compressed.
     ///
     /// Allocates as it reads, at most `size_max` and the codec's own state
-    /// ([`BatchError::DecompressedTooLarge`]); whatever a header promises reserves nothing.
+    /// ([`BatchError::DecompressedTooLarge`]). Sizes declared in a header reserve no memory.
     pub fn records<'a>(
         &mut self,
         batch: &BatchView<'a>,
@@ -172,8 +172,8 @@ impl Decompressor {
         Ok(Cow::Owned(records))
     }
 
-    /// Lets `read` have the decompressed bytes of `payload` as a stream, which ends in an error
-    /// once it has given `size_max`.
+    /// Passes the decompressed bytes of `payload` to `read` as a stream, which fails beyond
+    /// `size_max` bytes.
     pub(super) fn with_stream<T>(
         &mut self,
         codec: Codec,
@@ -250,7 +250,7 @@ pub(super) struct DecompressedStream<'a> {
     reader: Reader<'a>,
     codec: Codec,
     window: &'a mut [u8],
-    /// What is in the window and not yet consumed.
+    /// The part of the window that has not been consumed.
     start: usize,
     end: usize,
     /// Bytes that may still be read.

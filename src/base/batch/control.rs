@@ -1,5 +1,5 @@
-//! Control records: what brokers write into a log between the data. Key: version i16, type i16.
-//! A control batch holds one of them (KIP-98, KIP-595).
+//! Control records, which brokers write into a log between the data. Key: version i16, type i16. A
+//! control batch holds one of them (KIP-98, KIP-595).
 
 use bytes::{BufMut, Bytes};
 
@@ -23,7 +23,7 @@ const LEADER_CHANGE: i16 = 2;
 /// Ringlog's own type, "RL": the partition forgets its producers. Clients skip it.
 const PRODUCER_RESET: i16 = 0x524c;
 
-/// What a control record says.
+/// The contents of a control record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ControlRecord {
     /// The transaction of the batch's producer ended (Kafka's EndTransactionMarker).
@@ -78,8 +78,8 @@ impl TransactionMarker {
     }
 }
 
-/// A quorum's leader and how it came to be (Kafka's LeaderChangeMessage; of version 1 the
-/// directory ids are left out).
+/// A quorum's leader and its election (Kafka's LeaderChangeMessage; of version 1 the directory ids
+/// are left out).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LeaderChange {
     pub leader_id: NodeId,
@@ -154,8 +154,8 @@ impl ControlRecord {
     }
 }
 
-/// The batch that holds this one control record. `options` says whose: a transaction's end wants
-/// its producer without a sequence and `is_transactional`.
+/// Builds a batch with this one control record. For a transaction marker, `options` must have the
+/// producer without a sequence, and `is_transactional`.
 pub fn control_batch(record: &ControlRecord, timestamp: Timestamp, options: BatchOptions) -> Bytes {
     control_builder(record, timestamp, options).close()
 }

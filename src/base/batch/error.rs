@@ -1,10 +1,10 @@
-//! What can be wrong with a batch, and what the client is told.
+//! Batch errors, and their error codes for clients.
 
 use super::compression::Codec;
 use crate::types::{KafkaErrorCode, Offset, Timestamp};
 
-/// Why a batch is refused. [`BatchError::kafka_code`] is what a producer sees, as Kafka answers it
-/// (measured on 4.1.1); the message is fit for `error_message` of a Produce response.
+/// Why a batch is rejected. [`BatchError::kafka_code`] gives the producer the same code as Kafka
+/// (measured on 4.1.1). The message suits `error_message` of a Produce response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BatchError {
     #[error("the records field contains no batch")]
@@ -67,7 +67,7 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    /// What the producer of such a batch is answered.
+    /// Returns the error code that the producer of such a batch receives.
     #[doc(hidden)]
     pub fn kafka_code(&self) -> KafkaErrorCode {
         match self {
@@ -97,9 +97,9 @@ impl BatchError {
         }
     }
 
-    /// Whether Kafka's leader finds it at its log. The others are found before, by who takes the
-    /// request (`ProduceRequest.validateRecords`, CRC, sizes): an answer that says so has no log
-    /// start offset.
+    /// Returns whether Kafka's partition leader detects this error during the append. The request
+    /// handler detects the others earlier (`ProduceRequest.validateRecords`, CRC, sizes), and their
+    /// responses have no log start offset.
     pub fn is_of_leader(&self) -> bool {
         match self {
             BatchError::BaseOffset(_)

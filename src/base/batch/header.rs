@@ -9,7 +9,7 @@ use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 /// Bytes of base offset and batch length, which `batch_length` does not count.
 pub const LOG_OVERHEAD: usize = 12;
 
-/// Bytes up to and with the leader epoch: what a log patches.
+/// Bytes up to and including the leader epoch: the part that a log patches.
 pub const HEAD_SIZE: usize = 16;
 
 /// First byte that the CRC covers.
@@ -37,7 +37,7 @@ const TRANSACTIONAL_FLAG: i16 = 0x10;
 const CONTROL_FLAG: i16 = 0x20;
 const DELETE_HORIZON_FLAG: i16 = 0x40;
 
-/// What a batch's timestamps are (`message.timestamp.type`).
+/// The meaning of a batch's timestamps (`message.timestamp.type`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TimestampType {
     #[default]
@@ -45,7 +45,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// Who wrote a batch idempotently, and where in that producer's sequence it stands (KIP-98).
+/// The idempotent producer of a batch, and the batch's position in its sequence (KIP-98).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Producer {
     pub id: ProducerId,
@@ -145,7 +145,7 @@ impl BatchHeader {
         self.attributes & CONTROL_FLAG != 0
     }
 
-    /// When a compacted tombstone or marker may go, in ms; it stands where the base timestamp was
+    /// When a compacted tombstone or marker may be removed, in ms. It replaces the base timestamp
     /// (KIP-534).
     pub fn delete_horizon_ms(&self) -> Option<Timestamp> {
         (self.attributes & DELETE_HORIZON_FLAG != 0).then_some(self.base_timestamp)
@@ -236,7 +236,7 @@ impl BatchHeader {
     }
 }
 
-/// A buffer that ends inside a header: still says what it can about the magic and the length.
+/// Returns the error for a buffer that ends inside a header, using its magic and length if present.
 #[cold]
 fn cut_header(bytes: &[u8]) -> BatchError {
     if bytes.is_empty() {
@@ -245,7 +245,7 @@ fn cut_header(bytes: &[u8]) -> BatchError {
     if let Some(length) = bytes[..].get(8..LOG_OVERHEAD) {
         let length = i32::from_be_bytes(length.try_into().expect("four bytes"));
         if length < (HEADER_SIZE - LOG_OVERHEAD) as i32 {
-            // Formats 0 and 1 have shorter headers, and a producer of those is told so.
+            // Formats 0 and 1 have shorter headers, and their producers get a specific error.
             return match bytes.get(MAGIC_POSITION) {
                 Some(&magic @ 0..=1) => BatchError::OldMagic(magic as i8),
                 _ => BatchError::Length(length),
@@ -284,8 +284,8 @@ impl<'a> BatchView<'a> {
         self
     }
 
-    /// The batch at the start of `bytes`, which may go on after it. Errors as
-    /// [`BatchHeader::parse`], and [`BatchError::Truncated`] when the records are cut off.
+    /// The batch at the start of `bytes`, which may have further data. Errors as
+    /// [`BatchHeader::parse`], and [`BatchError::Truncated`] when the records are incomplete.
     #[inline]
     pub fn parse(bytes: &'a [u8]) -> Result<BatchView<'a>, BatchError> {
         let header = BatchHeader::parse(bytes)?;
@@ -306,13 +306,13 @@ impl<'a> BatchView<'a> {
         self.bytes
     }
 
-    /// What follows the header: the records as they were sent, compressed or not.
+    /// Returns the bytes after the header: the records as they were sent, compressed or not.
     #[inline]
     pub fn payload(&self) -> &'a [u8] {
         &self.bytes[HEADER_SIZE..]
     }
 
-    /// [`BatchError::Crc`] if the bytes are not those that the writer sealed.
+    /// [`BatchError::Crc`] if the bytes do not match the CRC.
     #[inline]
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let computed = super::checksum(&self.bytes[CRC_START..]);

@@ -15,14 +15,14 @@
 //! keeps a patched head of [`HEAD_SIZE`] bytes ([`BatchHeader::head`]) and the untouched rest
 //! ([`ValidatedBatch::body`]).
 //!
-//! | question | answered by |
+//! | Task | Item |
 //! |---|---|
-//! | what does the header say? | [`BatchHeader`], with its bytes: [`BatchView`] |
-//! | may this be stored? | [`validate_produce`] -> [`ValidatedBatch`] |
-//! | which batches are in this buffer, and why does it end? | [`BatchIter`], [`ScanEnd`] |
-//! | what are the records? | [`Decompressor::records`], then [`RecordIter`] |
-//! | how is a batch made? | [`BatchBuilder`], [`with_log_append_time`] |
-//! | what does a control batch say? | [`ControlRecord`] |
+//! | Read the header | [`BatchHeader`], with its bytes: [`BatchView`] |
+//! | Validate a produced batch | [`validate_produce`] -> [`ValidatedBatch`] |
+//! | List a buffer's batches, and why they end | [`BatchIter`], [`ScanEnd`] |
+//! | Read the records | [`Decompressor::records`], then [`RecordIter`] |
+//! | Build a batch | [`BatchBuilder`], [`with_log_append_time`] |
+//! | Read a control batch | [`ControlRecord`] |
 //!
 //! # Non-obvious
 //! - `last_offset_delta` is authoritative for offsets, `record_count` for records: compaction may
@@ -32,7 +32,7 @@
 //! - The timestamps in a header are the producer's claim. Validation replaces `max_timestamp` by
 //!   the real one, as Kafka's LogValidator does, at the price of a new CRC.
 //! - Snappy comes in two framings: xerial's blocks (Java) and bare (librdkafka). Kafka's readers
-//!   take both, so do ours.
+//!   accept both, and so do Ringlog's.
 
 mod builder;
 mod checksum;

@@ -1,7 +1,7 @@
-//! Compressing a producer's batch anew, where a topic's `compression.type` is not the producer's.
+//! Recompresses a producer's batch if a topic's `compression.type` is not the producer's.
 //!
-//! The records stay byte for byte what they were; only what is around them changes. As in Kafka's
-//! `LogValidator`, a batch that has the wanted codec stays as it is, whatever its level.
+//! The records stay the same byte for byte; only the header and the compression change. As in
+//! Kafka's `LogValidator`, a batch that has the wanted codec stays as it is, whatever its level.
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ use super::walk::{RecordRules, walk_records};
 /// Checks the records of a batch and compresses them with another codec. Holds them uncompressed
 /// meanwhile, at most `decompressed_size_max` bytes.
 ///
-/// [`BatchError::TooLarge`] when the batch is larger than `max_message_bytes` then.
+/// [`BatchError::TooLarge`] if the result is larger than `max_message_bytes`.
 #[inline(never)]
 pub(super) fn recompressed(
     batch: &BatchView<'_>,

@@ -164,7 +164,7 @@ impl<'a> Iterator for RecordIter<'a> {
     }
 }
 
-/// Cuts fields off the front of a record.
+/// Reads fields from the front of a record.
 struct Fields<'a>(&'a [u8]);
 
 pub(super) const BAD_VARINT: &str = "truncated or oversized varint";
@@ -223,7 +223,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// What goes into a record, relative to its batch.
+/// The fields of a record, relative to its batch.
 pub(super) struct RecordParts<'a> {
     pub(super) offset_delta: i32,
     pub(super) timestamp_delta: i64,

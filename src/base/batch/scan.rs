@@ -1,4 +1,4 @@
-//! Batches that lie one behind the other in a buffer: a Fetch response, a piece of a segment.
+//! Iterates over consecutive batches in a buffer, such as a Fetch response or a chunk of a segment.
 
 use super::error::BatchError;
 use super::header::{BatchView, HEADER_SIZE, LOG_OVERHEAD};
@@ -10,24 +10,24 @@ pub enum CrcCheck {
     Skip,
 }
 
-/// Why the batches end where they end.
+/// Why a scan of batches ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ScanEnd {
     /// The buffer ends with a batch.
     Complete,
-    /// The buffer ends inside a batch. `needed` bytes from its start are known to be wanted: the
-    /// whole batch once its length is there, which may itself be damaged. Usual at the end of a
-    /// Fetch response.
+    /// The buffer ends inside a batch, as is normal in a Fetch response. At least `needed` bytes
+    /// from the batch's start are required. Once its length is readable, that is the whole batch,
+    /// although the length may be corrupt.
     Truncated { needed: usize },
     /// Where a header should be, there are zeros to the end of the buffer or for a header's size:
-    /// the tail that was zeroed ahead, or a hole. What follows has not been looked at.
+    /// preallocated zeros, or a hole. Later bytes have not been examined.
     Zeros,
-    /// Not a batch, or a damaged one.
+    /// Not a batch, or a corrupt one.
     Corrupt(BatchError),
 }
 
-/// Iterates over whole batches and stops at the first that is not; then [`BatchIter::end`] says
-/// why and [`BatchIter::position`] where.
+/// Iterates over whole batches and stops at the first incomplete or invalid one. Then
+/// [`BatchIter::end`] gives the reason and [`BatchIter::position`] the position.
 #[derive(Clone, Debug)]
 pub struct BatchIter<'a> {
     bytes: &'a [u8],
@@ -46,12 +46,12 @@ impl<'a> BatchIter<'a> {
         }
     }
 
-    /// Byte after the last batch that was returned.
+    /// Returns the position after the last batch that was returned.
     pub fn position(&self) -> usize {
         self.position
     }
 
-    /// Why there are no more batches; `None` while there may be.
+    /// Returns why the scan ended, or `None` if it has not.
     pub fn end(&self) -> Option<ScanEnd> {
         self.end
     }

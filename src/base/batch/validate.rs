@@ -1,6 +1,6 @@
-//! May what a producer sent for one partition be stored? The rules of Kafka's ProduceRequest,
-//! UnifiedLog and LogValidator, in their order; where Kafka lets something through that its own
-//! consumers choke on, or answers -1, the difference is noted.
+//! Validates the records that a producer sent for one partition. It applies the rules of Kafka's
+//! ProduceRequest, UnifiedLog and LogValidator, in their order. Comments mark the differences,
+//! where Kafka accepts data that its own consumers cannot read, or returns -1.
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ use crate::types::{LeaderEpoch, Offset, Timestamp};
 /// First Produce version that may carry zstd (KIP-110).
 const ZSTD_PRODUCE_VERSION: i16 = 7;
 
-/// What the topic and the request allow.
+/// The limits set by the topic and the request.
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceLimits {
     /// Version of the Produce request.
@@ -35,7 +35,7 @@ pub struct ProduceLimits {
     pub timestamp_after_max_ms: i64,
     /// `cleanup.policy` holds compact: every record needs a key.
     pub is_compacted: bool,
-    /// The clock on the wall.
+    /// The wall clock time.
     pub now: Timestamp,
 }
 
@@ -69,8 +69,8 @@ impl ProduceLimits {
     }
 }
 
-/// One batch that may be stored as it is: all that producer state, indexes and the log want to
-/// know about it, and its bytes, which are the request's own unless the timestamps were rewritten.
+/// One batch that may be stored as it is: the fields that producer state, indexes and the log need,
+/// and its bytes, which are the request's own unless the timestamps were rewritten.
 #[derive(Clone, Debug)]
 pub struct ValidatedBatch {
     header: BatchHeader,
@@ -101,7 +101,7 @@ impl ValidatedBatch {
         &self.bytes
     }
 
-    /// What goes in front of [`ValidatedBatch::body`] in the log.
+    /// Returns the bytes that precede [`ValidatedBatch::body`] in the log.
     pub fn head(&self, base_offset: Offset, leader_epoch: LeaderEpoch) -> [u8; HEAD_SIZE] {
         self.header.head(base_offset, leader_epoch)
     }
@@ -130,7 +130,7 @@ impl ValidatedBatch {
         self.header.max_timestamp
     }
 
-    /// Offset delta of the first record with the largest timestamp: what ListOffsets -3 answers.
+    /// Offset delta of the first record with the largest timestamp: the result of ListOffsets -3.
     /// The time index holds the last offset of the batch instead, as Kafka's does.
     pub fn max_timestamp_delta(&self) -> i32 {
         self.max_timestamp_delta
@@ -149,8 +149,8 @@ impl ValidatedBatch {
 ///
 /// Reads every byte once for the CRC and the numbers of every record once, decompressing through a
 /// fixed window; allocates nothing for an uncompressed batch. Copies the batch only to rewrite its
-/// timestamps or to compress it anew. What needs the topic's state (sequences, epochs,
-/// transactions) is not checked here.
+/// timestamps or to recompress it. Checks that need the partition's state (sequences, epochs,
+/// transactions) are not done here.
 pub fn validate_produce(
     records: &Bytes,
     limits: &ProduceLimits,
@@ -201,7 +201,7 @@ pub fn validate_in_place(
     let batch = BatchView::parse(records)?;
     let rest = records.len() - batch.size_in_bytes();
     if rest > 0 {
-        // Kafka cuts off and forgets a second batch that is incomplete.
+        // Kafka silently drops a second batch that is incomplete.
         return Err(BatchError::MoreThanOne(rest));
     }
     let codec = batch.codec()?;
@@ -248,7 +248,7 @@ fn check_header(header: &BatchHeader) -> Result<(), BatchError> {
             base_sequence: header.base_sequence,
         });
     }
-    // Kafka says so for LogAppendTime topics, and forgets it for CreateTime topics when the
+    // Kafka rejects this for LogAppendTime topics, but misses it for CreateTime topics if the
     // header's timestamp is in range.
     if header.timestamp_type() == TimestampType::LogAppendTime {
         return Err(BatchError::TimestampType);
@@ -287,9 +287,9 @@ fn check_records(
     })
 }
 
-/// Every record of a refused batch that breaks a rule of its topic (its key is missing, its
-/// timestamp is out of range), the first `count_max` of them; none when it was `refused` for
-/// something else.
+/// Returns an error for each of the first `count_max` records of a rejected batch that break a
+/// topic rule: a missing key, or a timestamp out of range. Returns none if `refused` is any other
+/// error.
 #[cold]
 pub fn faulty_records(
     refused: &BatchError,

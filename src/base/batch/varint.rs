@@ -1,7 +1,7 @@
 //! Zigzag variable-length integers of the record format (those of protocol buffers).
 //!
-//! Readers take the bytes at hand and give the value with its size. Padded encodings are accepted
-//! as Kafka accepts them; bits beyond the type are not.
+//! Readers take the available bytes and return the value with its size. Padded encodings are
+//! accepted as Kafka accepts them; bits beyond the type are not.
 
 /// Bytes of the longest `i32`.
 pub(super) const VARINT_SIZE_MAX: usize = 5;

@@ -15,16 +15,16 @@ use crate::types::Timestamp;
 
 /// Bytes that a walk reads from front to back.
 pub(super) trait RecordSource {
-    /// What comes next: at least `want` bytes, fewer only where the records end.
+    /// Returns the next bytes: at least `want` bytes, fewer only where the records end.
     fn fill(&mut self, want: usize) -> Result<&[u8], BatchError>;
 
     /// Returns the next bytes within which no `fill` of up to `want` bytes would read more input.
     fn buffered(&self, want: usize) -> &[u8];
 
-    /// Goes past `size` bytes that `fill` or `buffered` has shown.
+    /// Skips `size` bytes that `fill` or `buffered` has returned.
     fn consume(&mut self, size: usize);
 
-    /// Goes past `size` bytes; false if the records end before.
+    /// Skips `size` bytes. Returns false if the records end earlier.
     fn skip(&mut self, size: usize) -> Result<bool, BatchError>;
 }
 
@@ -52,14 +52,14 @@ impl RecordSource for &[u8] {
     }
 }
 
-/// What every record must satisfy.
+/// The rules that every record must satisfy.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordRules {
     /// Timestamps that are accepted, both ends included. [`NO_TIMESTAMP`] always is.
     pub(super) timestamp_min: Timestamp,
     pub(super) timestamp_max: Timestamp,
     pub(super) needs_key: bool,
-    /// Of a record without its length field.
+    /// The size limit of a record, without its length field.
     pub(super) size_max: usize,
 }
 
@@ -91,7 +91,7 @@ impl RecordRules {
     }
 }
 
-/// What the walk learnt.
+/// The result of a walk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct RecordSummary {
     /// Largest create time, [`NO_TIMESTAMP`] if no record has a later one.
@@ -118,8 +118,8 @@ impl RecordSummary {
 /// Longest start of a record: length, attributes, timestamp delta, offset delta, key length.
 const PREFIX_SIZE_MAX: usize = VARINT_SIZE_MAX + 1 + VARLONG_SIZE_MAX + 2 * VARINT_SIZE_MAX;
 
-/// Reads exactly the records that `header` promises: lengths that add up, offset deltas 0, 1, 2
-/// and so on, nothing behind the last, and `rules` kept by each.
+/// Reads exactly the records that `header` declares. Their lengths must add up, their offset deltas
+/// must be 0, 1, 2 and so on, each must satisfy `rules`, and nothing may follow the last.
 pub(super) fn walk_records<S: RecordSource>(
     source: &mut S,
     header: &BatchHeader,

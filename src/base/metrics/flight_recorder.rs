@@ -49,7 +49,7 @@ macro_rules! named {
 }
 
 named! {
-    /// What the broker does something for.
+    /// The purpose of an operation.
     Work {
         /// The first write of records, to a journal or a segment, and its flush.
         Records = "records",
@@ -107,7 +107,7 @@ pub struct Event {
     pub us: u32,
     /// The bytes of a read or write.
     pub size: u32,
-    /// Tells the disks of a node apart.
+    /// Distinguishes the disks of a node.
     pub device: u32,
     pub kind: EventKind,
     pub work: Option<Work>,
@@ -164,7 +164,7 @@ impl FlightRecorder {
         self.ring.get_or_init(|| ring);
     }
 
-    /// Returns what the running code works for, if it has said so.
+    /// Returns the kind of work that the running code has declared, if any.
     #[inline]
     pub fn current_work(&self) -> Option<Work> {
         self.work.get()

@@ -7,10 +7,10 @@ use super::snapshot::HistogramSnapshot;
 /// Two digits: a value is known to better than 1 %.
 pub(super) const SIGNIFICANT_DIGITS: u8 = 2;
 
-/// The largest value that is told from larger ones: 2^36, some 68 s in ns, or 64 GiB.
+/// The largest value that is distinguished from larger ones: 2^36, some 68 s in ns, or 64 GiB.
 pub(super) const VALUE_MAX: u64 = 1 << 36;
 
-/// What a report shows of a histogram, in the unit of its values; all 0 without values.
+/// A histogram's figures for reports, in the unit of its values; all 0 without values.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct Summary {
     pub count: u64,

@@ -1,8 +1,8 @@
-//! The one table of metric names. A row makes the enum's variant and what is shown of it.
+//! The table of metric names. Each row defines an enum variant and its name, unit and description.
 
 pub use super::released::{Counter, ExtraCounter, ExtraGauge, Gauge};
 
-/// What a value counts.
+/// The unit of a metric.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unit {
     Count,
@@ -10,7 +10,7 @@ pub enum Unit {
     Nanoseconds,
 }
 
-/// What is shown of a metric.
+/// The name, unit and description of a metric.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Metric {
     /// In snake case, without prefix; unique among all metrics.
@@ -353,8 +353,8 @@ pub const STAGE_TIME: Metric = Metric {
     doc: "Request time by stage; the stages of a request add up to its total time.",
 };
 
-/// Answers with an error code, counted by partition where the answer has one each: labels `api`,
-/// `error`.
+/// Error codes in responses, counted per partition if the response has a code for each: labels
+/// `api`, `error`.
 pub const REQUEST_ERRORS: Metric = Metric {
     name: "request_errors",
     unit: Unit::Count,
@@ -368,7 +368,7 @@ pub const BUILD_INFO: Metric = Metric {
     doc: "Always 1; the labels give the version, cluster ID and node ID.",
 };
 
-/// Of the process.
+/// The uptime of the process.
 pub const UPTIME: Metric = Metric {
     name: "uptime",
     unit: Unit::Nanoseconds,
@@ -400,7 +400,7 @@ pub const LOG_DIRECTORY_ONLINE: Metric = Metric {
     doc: "1 if the log directory is online, 0 if it is offline.",
 };
 
-/// As [`LOG_DIRECTORY_ONLINE`]; not shown of one that is offline.
+/// Labelled like [`LOG_DIRECTORY_ONLINE`], and omitted for an offline directory.
 pub const LOG_DIRECTORY_FREE: Metric = Metric {
     name: "log_directory_free",
     unit: Unit::Bytes,
@@ -498,7 +498,7 @@ pub(super) const DISK_AMPLIFICATION: Metric = Metric {
     doc: "The bytes that the broker now writes to the disk for each byte of batches.",
 };
 
-/// The rows that are not of a shard.
+/// The metrics that do not belong to a shard.
 pub const FAMILIES: &[Metric] = &[
     REQUEST_TIME,
     STAGE_TIME,

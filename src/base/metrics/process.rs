@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::names::{PROCESS_CPU_TIME, PROCESS_CPUS, PROCESS_MEMORY_LIMIT};
 use super::prometheus::{Text, full_name};
 
-/// What the process may use, as read at startup. A simulation has no values.
+/// The process's resource limits, as read at startup. A simulation has no values.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProcessLimits {
     pub cpu_count: Option<u64>,

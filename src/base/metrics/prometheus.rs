@@ -17,7 +17,7 @@ use super::names::{
 };
 use super::snapshot::{HistogramSnapshot, Snapshot};
 
-/// Of the answer that carries the text.
+/// The content type of the HTTP response.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Before every name.
@@ -66,7 +66,7 @@ const SIZE_BOUNDS: &[u64] = &[
 
 const COUNT_BOUNDS: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096];
 
-/// What is said of the broker as a whole.
+/// The values that describe the whole broker.
 #[derive(Clone, Debug)]
 pub struct Broker<'a> {
     pub cluster_id: &'a str,
@@ -119,7 +119,7 @@ pub fn prometheus_text_with(broker: &Broker<'_>, shards: &[Snapshot], buckets: B
     text.broker(broker);
     text.by_shard(shards);
     for &distribution in Distribution::ALL {
-        // One that is still empty is shown too: a dashboard finds it from the start.
+        // An empty histogram is exported too, so that dashboards find it from startup on.
         let none = HistogramSnapshot::default();
         let histogram = all.distribution(distribution).unwrap_or(&none);
         let metric = distribution.metric();

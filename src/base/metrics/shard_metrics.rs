@@ -22,7 +22,7 @@ const DISTRIBUTIONS: usize = Distribution::ALL.len();
 const STAGES: usize = RequestStage::ALL.len();
 
 /// Slots for API keys 0 to 127; Kafka 4.1's end at 92. Others share the last slot: their requests
-/// are refused, and only counted.
+/// are rejected, and only counted.
 const APIS: usize = 128;
 
 /// The metrics of one shard; clones share them. Lives on the shard (`!Send`).

@@ -1,4 +1,4 @@
-//! What leaves a shard: plain data.
+//! Snapshots of metrics: plain data that can leave a shard.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,7 +27,7 @@ pub struct Snapshot {
 /// One API's part.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ApiSnapshot {
-    /// Answers by error code on the wire (0 is no error).
+    /// Responses by error code on the wire (0 is no error).
     pub errors: BTreeMap<i16, u64>,
     /// Whole requests, in nanoseconds.
     pub request_time: HistogramSnapshot,
@@ -63,7 +63,7 @@ impl HistogramSnapshot {
         self.counts.len()
     }
 
-    /// The sum of all values, exact as long as they are below the largest that is told apart.
+    /// The sum of all values, exact as long as they are below the histogram's largest value.
     pub fn sum(&self) -> u64 {
         self.sum
     }
@@ -116,7 +116,7 @@ impl HistogramSnapshot {
         self.sum += sum;
     }
 
-    /// What was recorded after `earlier`, an earlier snapshot of the same histogram.
+    /// Returns the values recorded after `earlier`, an earlier snapshot of the same histogram.
     fn since(&self, earlier: &HistogramSnapshot) -> HistogramSnapshot {
         let mut difference = self.clone();
         if let Err(error) = difference.counts.subtract(&earlier.counts) {
@@ -178,8 +178,8 @@ impl Snapshot {
         }
     }
 
-    /// What was recorded after `earlier`, an earlier snapshot of the same shards. Gauges are those
-    /// of now.
+    /// Returns the values recorded after `earlier`, an earlier snapshot of the same shards. Gauges
+    /// keep their current values.
     ///
     /// # Panics
     /// `earlier` is not earlier.

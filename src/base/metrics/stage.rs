@@ -27,7 +27,7 @@ macro_rules! stages {
                 [$($name,)*][self as usize]
             }
 
-            /// What happens in it.
+            /// Describes what happens in the stage.
             pub fn doc(self) -> &'static str {
                 [$($doc,)*][self as usize]
             }

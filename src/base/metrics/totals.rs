@@ -1,4 +1,4 @@
-//! The running totals that tell what a shard was doing during a slow request.
+//! The running totals that show what a shard was doing during a slow request.
 
 use super::shard_metrics::ShardMetrics;
 

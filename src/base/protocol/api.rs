@@ -11,7 +11,7 @@ use super::layout::{self, Struct, Versions};
 pub enum OrderingClass {
     /// Once this request's messages are enqueued to the owner shards, so requests are pipelined.
     OnDispatch,
-    /// Once this request is answered, because it changes what the next one sees.
+    /// Once this request has its response, because it changes what the next one sees.
     OnReply,
 }
 
@@ -31,7 +31,7 @@ pub enum OnDisconnect {
 pub struct ApiSpec {
     pub key: Api,
     pub name: &'static str,
-    /// What ApiVersions lists: the request's versions in Kafka 4.4.
+    /// The versions that ApiVersions lists: the request's versions in Kafka 4.4.
     pub advertised: Versions,
     /// The versions that the broker accepts. Any other version closes the connection.
     pub served: Versions,

@@ -298,7 +298,7 @@ pub fn encode_request<R: Request>(
     )?)
 }
 
-/// Returns a DescribeConfigs response frame as pieces in order, size prefix included. `results`
+/// Returns a DescribeConfigs response frame as chunks in order, size prefix included. `results`
 /// come from [`encode_described_configs`](super::encode_described_configs) and are not copied.
 pub fn describe_configs_response(
     header: &RequestHeader,

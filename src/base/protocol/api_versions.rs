@@ -1,4 +1,4 @@
-//! ApiVersions: what this broker says of itself (KIP-35, KIP-511, KIP-584).
+//! ApiVersions: the APIs and features that this broker advertises (KIP-35, KIP-511, KIP-584).
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -65,8 +65,8 @@ impl Feature {
     }
 }
 
-/// The first version whose clients bear a supported feature with minimum 0: the admin client of
-/// Java 3.7.2 dies of one in v3 (KAFKA-17011).
+/// The first version whose clients tolerate a supported feature with minimum 0: the admin client of
+/// Java 3.7.2 fails on one in v3 (KAFKA-17011).
 const ZERO_LEVEL_VERSION_MIN: i16 = 4;
 
 /// The response to a request of a version that we know. `finalized_epoch` is the offset of the
@@ -115,7 +115,7 @@ pub fn api_versions_response_at(
         .with_finalized_features(finalized.collect())
 }
 
-/// The frame that answers a version that we do not know: version 0, UNSUPPORTED_VERSION, and the
+/// Returns the response frame for an unknown version: version 0, UNSUPPORTED_VERSION, and the
 /// versions of ApiVersions alone, from which the client picks one (Kafka's
 /// `ApiVersionsRequest.getErrorResponse`).
 pub fn unknown_version_reply(correlation_id: i32) -> Bytes {
@@ -134,7 +134,8 @@ pub fn unknown_version_reply(correlation_id: i32) -> Bytes {
 }
 
 /// Whether a client software name or version (v3 and later) is `[a-zA-Z0-9]`, or several of
-/// `[a-zA-Z0-9.-]` that begin and end so; if not the answer is INVALID_REQUEST (KIP-511).
+/// `[a-zA-Z0-9.-]` that begin and end with one of the former. Otherwise the response is
+/// INVALID_REQUEST (KIP-511).
 pub fn is_client_software_valid(text: &str) -> bool {
     let bytes = text.as_bytes();
     let (Some(first), Some(last)) = (bytes.first(), bytes.last()) else {

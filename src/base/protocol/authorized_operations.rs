@@ -1,4 +1,4 @@
-//! Which operations a client may carry out, as answers say it: a bit for each (KIP-430).
+//! The authorized-operations field of responses, which has a bit for each operation (KIP-430).
 //!
 //! The constants hold every operation that applies to a type of resource.
 
@@ -7,7 +7,7 @@ use crate::types::AclOperation::{
     IdempotentWrite, Read, Write,
 };
 
-/// What an answer says when nobody asked.
+/// The value in a response if the request did not ask for the operations.
 pub const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 
 /// Everything that can be done to a topic (`AclEntry.supportedOperations`).

@@ -59,7 +59,7 @@ pub struct BalanceView {
     pub shared_rack_partition_count: usize,
     /// The bytes that all moves have yet to copy.
     pub remaining_bytes: u64,
-    /// Sentences that say what the balancer waits for or cannot do.
+    /// Messages about what the balancer waits for or cannot do.
     pub notes: Vec<String>,
 }
 

@@ -1,5 +1,5 @@
-//! The thin wrap of kafka-protocol: bytes go in only through the length check, and whole frames
-//! come out, size prefix, header and body in one buffer.
+//! A thin wrapper around kafka-protocol. It decodes only bodies that have passed the length check,
+//! and encodes whole frames: size prefix, header and body in one buffer.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
@@ -9,9 +9,9 @@ use super::frame::{FRAME_PREFIX_SIZE, Header, response_body_position};
 use super::layout::Struct;
 use super::length_check::{MalformedFrame, STRING_SIZE_MAX, check_own};
 
-/// A message that cannot be said in this version: a field is set that the version does not have,
-/// or is null where it may not be, or a string or frame is too long. A mistake of ours; the
-/// connection is closed.
+/// A message that cannot be encoded in this version: a field is set that the version does not have,
+/// or is null where it may not be, or a string or frame is too long. This is a bug in Ringlog, and
+/// the connection is closed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("cannot encode {key} version {version}: {reason}")]
 #[non_exhaustive]
@@ -40,8 +40,8 @@ impl Header {
             .decode_request()
     }
 
-    /// Returns the whole response frame for this request.
-    /// `response` must be of the header's API (assertion, as far as header versions tell).
+    /// Returns the whole response frame for this request. `response` must be of the header's API
+    /// (assertion, as far as header versions show).
     pub fn encode_response<T: Encodable + HeaderVersion>(
         &self,
         response: &T,
@@ -120,7 +120,7 @@ fn encode_frame<T: Encodable>(
     Ok(frame.freeze())
 }
 
-/// Room for the size prefix, then the response header.
+/// Writes a placeholder for the size prefix, then the response header.
 pub(super) fn put_response_header(
     frame: &mut BytesMut,
     key: Api,
@@ -134,7 +134,8 @@ pub(super) fn put_response_header(
     }
 }
 
-/// Room for the size prefix, then the request header. A client id that is too long is cut.
+/// Writes a placeholder for the size prefix, then the request header. A client id that is too long
+/// is truncated.
 pub(super) fn put_request_header(
     frame: &mut BytesMut,
     key: Api,

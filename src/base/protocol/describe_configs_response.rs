@@ -1,5 +1,5 @@
-//! DescribeConfigs responses from results that are encoded one by one: one that a request asks for
-//! again and again is there once, and what was described need not be kept until all is.
+//! Builds DescribeConfigs responses from separately encoded results. A result that a request
+//! repeats is stored once, and each description can be freed as soon as it is encoded.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::Encodable;
@@ -28,7 +28,7 @@ pub fn encode_described_configs(
 }
 
 impl Header {
-    /// Returns the response frame as pieces in order, size prefix included. `results` come from
+    /// Returns the response frame as chunks in order, size prefix included. `results` come from
     /// [`encode_described_configs`] and are not copied.
     #[doc(hidden)]
     pub fn encode_describe_configs(

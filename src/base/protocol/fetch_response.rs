@@ -13,7 +13,7 @@ use super::messages::fetch_response::{
 };
 use crate::types::{KafkaErrorCode, NodeId, Offset, TopicId};
 
-/// A Fetch response of any version from 4 on; what a version does not have is left out.
+/// A Fetch response of any version from 4 on; fields that a version lacks are omitted.
 #[derive(Clone, PartialEq, Debug)]
 pub struct FetchResponseBody {
     pub throttle_time_ms: i32,
@@ -43,7 +43,7 @@ pub struct ResponsePartition {
     pub log_start_offset: Offset,
     pub aborted: Option<Vec<AbortedTransaction>>,
     pub preferred_read_replica: NodeId,
-    /// Whole batches, in pieces.
+    /// Whole batches, in one or more buffers.
     pub records: Vec<Bytes>,
     /// Bytes of further batches, which the sender fills in after `records`.
     pub gap_size: usize,
@@ -58,12 +58,12 @@ pub struct PartitionTags {
     pub snapshot_id: SnapshotId,
 }
 
-/// A partition's fields take about this much, bytes; more is no harm.
+/// The estimated size of a partition's fields in bytes. Exceeding it is harmless.
 const PARTITION_SIZE_HINT: usize = 64;
 
 impl FetchResponseBody {
-    /// The frame as pieces in order, size prefix included. Records are not copied. Gaps are in the
-    /// order of the partitions that have one.
+    /// Returns the frame as chunks in order, size prefix included. Records are not copied. Gaps are
+    /// in the order of the partitions that have one.
     pub fn encode_for(&self, header: &Header) -> Result<Vec<FramePiece>, Unencodable> {
         let (key, version) = (header.api_key, header.api_version);
         let partition_count = self.topics.iter().map(|topic| topic.partitions.len());

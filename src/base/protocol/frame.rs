@@ -17,7 +17,7 @@ pub const REQUEST_HEADER_SIZE_MIN: usize = 8;
 /// Smallest response frame, bytes without the prefix: the correlation id.
 const RESPONSE_HEADER_SIZE_MIN: usize = 4;
 
-/// Why a connection must be closed before a request of it was understood.
+/// Why a connection must be closed before its request can be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     #[error("frame size {size} is not between {min} and {max} bytes")]
@@ -67,12 +67,12 @@ impl Parsed {
     }
 }
 
-/// The size of the request frame behind `prefix`, held against `socket.request.max.bytes`.
+/// Returns the request frame size in `prefix`, checked against `socket.request.max.bytes`.
 pub fn request_frame_size(prefix: [u8; 4], max: usize) -> Result<usize, FrameError> {
     frame_size(prefix, REQUEST_HEADER_SIZE_MIN, max)
 }
 
-/// The size of the response frame behind `prefix`.
+/// Returns the response frame size in `prefix`.
 pub fn response_frame_size(prefix: [u8; 4], max: usize) -> Result<usize, FrameError> {
     frame_size(prefix, RESPONSE_HEADER_SIZE_MIN, max)
 }

@@ -1,36 +1,36 @@
-//! A frame that is written around bytes which are already somewhere else: records are taken by
-//! reference, the rest goes into one buffer.
+//! Builds a frame around existing buffers. Records are included by reference, and the rest goes
+//! into one buffer.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::frame::FRAME_PREFIX_SIZE;
 use super::length_check::STRING_SIZE_MAX;
 
-/// A part of a frame on its way out.
+/// A chunk of an outgoing frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FramePiece {
     Bytes(Bytes),
-    /// So many bytes that the sender fills in when it comes to them. Gaps are in the order in which
-    /// they were put.
+    /// A number of bytes that the sender fills in when it reaches them. Gaps are in the order in
+    /// which they were put.
     Gap {
         size: usize,
     },
 }
 
-/// Writes a frame as pieces. Starts behind the header, which the caller has put.
+/// Writes a frame as chunks. It starts after the header, which the caller has written.
 #[derive(Debug)]
 pub(super) struct Gather {
     flexible: bool,
     /// Everything but the records.
     buffer: BytesMut,
-    /// Records, or what else lies elsewhere, each with the position in `buffer` before which it
-    /// goes.
+    /// Records and other referenced bytes, each with the position in `buffer` at which it is
+    /// inserted.
     records: Vec<(usize, FramePiece)>,
     records_size: usize,
 }
 
 impl Gather {
-    /// `buffer` holds room for the size prefix and the header.
+    /// `buffer` holds a placeholder for the size prefix and the header.
     pub(super) fn new(buffer: BytesMut, flexible: bool) -> Gather {
         Gather {
             flexible,
@@ -80,8 +80,8 @@ impl Gather {
         Ok(())
     }
 
-    /// Records that lie in several pieces, and a gap of `gap_size` bytes behind them; nothing of
-    /// them is copied.
+    /// Adds records from several buffers without copying them, followed by a gap of `gap_size`
+    /// bytes.
     pub(super) fn put_records(&mut self, pieces: &[Bytes], gap_size: usize) -> Result<(), String> {
         let size = gap_size + pieces.iter().map(Bytes::len).sum::<usize>();
         self.put_length(Some(size))?;
@@ -98,7 +98,7 @@ impl Gather {
         Ok(())
     }
 
-    /// Something that is encoded already and lies elsewhere; it is not copied.
+    /// Adds bytes that are already encoded, without copying them.
     pub(super) fn put_encoded(&mut self, encoded: &Bytes) {
         let piece = FramePiece::Bytes(encoded.clone());
         self.records.push((self.buffer.len(), piece));
@@ -136,7 +136,7 @@ impl Gather {
         Ok(())
     }
 
-    /// Sets the size prefix. None of the pieces is empty; in their order they are the frame.
+    /// Sets the size prefix and returns the frame's chunks in order. None is empty.
     pub(super) fn finish(mut self) -> Result<Vec<FramePiece>, String> {
         self.set_size_prefix()?;
         let buffer = self.buffer.freeze();

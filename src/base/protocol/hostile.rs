@@ -1,5 +1,5 @@
-//! Sample bodies made from the layouts, and the same with a length that lies: for tests, fuzzers
-//! and the hostile client. Deterministic; no part of the broker calls it.
+//! Sample bodies made from the layouts, and variants with a false length, for tests, fuzzers and
+//! the hostile client. Deterministic; no part of the broker calls it.
 
 use bytes::BytesMut;
 
@@ -46,9 +46,9 @@ pub struct Fill {
     pub element_count: usize,
     /// Size of each string and of bytes, bytes.
     pub text_size: usize,
-    /// Tagged fields that nobody knows, in each structure of a flexible version.
+    /// Unknown tagged fields, in each structure of a flexible version.
     pub unknown_tag_count: usize,
-    /// Whether fields that may be null are.
+    /// Whether nullable fields are null.
     pub null: bool,
 }
 
@@ -101,7 +101,7 @@ impl Api {
 }
 
 impl LengthSite {
-    /// What a liar would write here: each makes a body malformed that holds less than 32 KiB.
+    /// Returns false values for this length. Each makes a body of less than 32 KiB malformed.
     pub fn lies(&self) -> Vec<Vec<u8>> {
         let null = (!self.nullable).then_some(-1i32);
         match self.kind {
@@ -139,7 +139,7 @@ impl Sample {
         [before, length, &rest[site.size..]].concat()
     }
 
-    /// Every body with one lie in it, with the name of the field that lies.
+    /// Returns every variant of the body with one false length, and the name of that field.
     pub fn lying_bodies(&self) -> impl Iterator<Item = (&'static str, Vec<u8>)> {
         self.lengths.iter().flat_map(move |site| {
             let lies = site.lies().into_iter();

@@ -1,5 +1,5 @@
-//! Holds every length and count of a body against the bytes that are there, before anything is
-//! reserved for it, and says how much memory decoding will take. The check allocates nothing.
+//! Checks every length and count of a body against the available bytes, before any memory is
+//! reserved for it, and computes how much memory decoding will take. The check allocates nothing.
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
@@ -36,7 +36,7 @@ pub const fn decoded_size_limit(body_size: usize) -> usize {
     DECODED_SIZE_FLOOR.saturating_add(body_size.saturating_mul(DECODED_SIZE_RATIO_MAX))
 }
 
-/// A body or header that does not say what it must. The connection that sent it is closed.
+/// A malformed body or header. The connection that sent it is closed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{field} at byte {position}: {fault}")]
 pub struct MalformedFrame {
@@ -76,7 +76,7 @@ pub enum Fault {
     Undecodable(String),
 }
 
-/// A body whose lengths are sound: the only way to the decoder.
+/// A body with valid lengths. The decoder accepts nothing else.
 #[derive(Clone, Debug)]
 pub struct CheckedBody {
     key: Api,
@@ -171,13 +171,13 @@ pub(super) fn check_own(
 }
 
 impl CheckedBody {
-    /// Upper bound of the memory that decoding takes, bytes, the body itself not counted: what
-    /// admission charges before it calls [`CheckedBody::decode_request`].
+    /// Upper bound of the memory that decoding takes, bytes, the body itself not counted. Admission
+    /// charges it before it calls [`CheckedBody::decode_request`].
     pub fn decoded_size(&self) -> usize {
         self.decoded_size
     }
 
-    /// Elements of all arrays, at every depth: each may ask for a part of the answer.
+    /// Elements of all arrays, at every depth: each may add to the response.
     pub fn element_count(&self) -> usize {
         self.element_count
     }
@@ -257,7 +257,7 @@ impl CheckedBody {
     }
 }
 
-/// Reads forward over bytes that nobody vouches for.
+/// Reads forward over untrusted bytes.
 pub(super) struct Walk<'a> {
     bytes: &'a [u8],
     position: usize,
@@ -347,7 +347,7 @@ impl<'a> Walk<'a> {
     }
 
     /// An unsigned varint of at most five bytes and 32 bits, as Kafka's `ByteUtils` reads it. The
-    /// crate would take a longer one for five bytes and lose its place.
+    /// crate would take a longer one for five bytes and misread the following fields.
     fn varint(&mut self, field: &'static str) -> Result<u32, MalformedFrame> {
         let mut value = 0u32;
         for shift in [0, 7, 14, 21, 28] {
@@ -533,8 +533,8 @@ impl<'a> Walk<'a> {
         self.structure(layout, depth + 1)
     }
 
-    /// The count is held against the bytes left at the element's smallest size, then each element
-    /// is walked: the decoder runs only when all of them are really there.
+    /// The count is checked against the bytes left at the element's smallest size, then each
+    /// element is walked: the decoder runs only when all of them are really there.
     fn elements(
         &mut self,
         name: &'static str,

@@ -1,5 +1,6 @@
-//! The Kafka wire protocol: API table, field layouts, length check, framing, and a thin wrap of
-//! the `kafka-protocol` crate. Pure functions over bytes; nothing here knows a shard or a socket.
+//! The Kafka wire protocol: API table, field layouts, length check, framing, and a thin wrapper
+//! around the `kafka-protocol` crate. Pure functions over bytes; nothing here knows a shard or a
+//! socket.
 //!
 //! For a request, [`request_frame_size`] bounds the frame, [`Header::parse`] splits off the header,
 //! [`Api::check_request`] checks every length and computes the memory that decoding needs, and
@@ -12,14 +13,15 @@
 //! # Non-obvious
 //! - **Invariant: no byte of a peer reaches the crate's decoder before the length check has walked
 //!   it.** The decoder reserves what a length says; an allocation that fails aborts the process.
-//! - The crate ignores the size of a tagged field that it knows and reads on behind the field.
-//!   The check therefore insists that size and content agree: both must see the same bytes.
+//! - The crate ignores the size of a tagged field that it knows and continues after the field's
+//!   content. The check therefore insists that size and content agree: both must see the same
+//!   bytes.
 //! - The crate takes a tag above 2^31 for a negative one. It keeps such a tag, counts it, and does
-//!   not write it: a message with one encodes to what nobody can read, and is an error here. No
-//!   message that was decoded is ever encoded, except by tests.
+//!   not write it: a message with one encodes to unreadable bytes, and is an error here. No message
+//!   that was decoded is ever encoded, except by tests.
 //! - The header of an ApiVersions response is always version 0, also in flexible versions.
 //! - Invalid UTF-8 in a string is replaced with U+FFFD, as in Kafka, and is never an error.
-//! - Left-over bytes behind a body are ignored: there are clients that send them.
+//! - Trailing bytes after a body are ignored, because some clients send them.
 
 mod api;
 mod api_key;

@@ -32,16 +32,16 @@ pub struct ProduceTopicParts {
 #[derive(Clone, PartialEq, Debug)]
 pub struct ProducedPartition {
     pub partition: PartitionIndex,
-    /// One batch, in pieces wherever they lie.
+    /// One batch, in one or more buffers.
     pub records: Vec<Bytes>,
 }
 
-/// A partition's fields take about this much, bytes; more is no harm.
+/// The estimated size of a partition's fields in bytes. Exceeding it is harmless.
 const PARTITION_SIZE_HINT: usize = 16;
 
 impl ProduceRequestParts {
-    /// The frame as pieces in order, size prefix included. Records are not copied. `version` must
-    /// be one that the table decodes (assertion).
+    /// Returns the frame as chunks in order, size prefix included. Records are not copied.
+    /// `version` must be one that the table decodes (assertion).
     pub fn encode(
         &self,
         version: i16,

@@ -9,7 +9,7 @@ use super::gather::FramePiece;
 use super::messages::fetch_response::{NodeEndpoint, PartitionData};
 use crate::types::{ErrorCode, TopicId};
 
-/// A Fetch response of any version from 4 on; what a version does not have is left out.
+/// A Fetch response of any version from 4 on; fields that a version lacks are omitted.
 #[derive(Clone, PartialEq, Debug)]
 pub struct FetchResponseParts {
     pub throttle_time_ms: i32,
@@ -32,16 +32,16 @@ pub struct FetchTopicParts {
 /// A partition of a [`FetchTopicParts`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct FetchedPartition {
-    /// All but the records: its `records` and unknown tags are not looked at.
+    /// All but the records: its `records` and unknown tags are not used.
     pub data: PartitionData,
-    /// The batches, in pieces wherever they lie; none is an empty record set.
+    /// The batches, in any number of buffers. No buffers means an empty record set.
     pub records: Vec<Bytes>,
-    /// Bytes of more batches, which the sender fills in behind `records`.
+    /// Bytes of more batches, which the sender fills in after `records`.
     pub gap_size: usize,
 }
 
 impl FetchResponseParts {
-    /// Returns the frame as pieces in order, size prefix included. Records are not copied. Gaps are
+    /// Returns the frame as chunks in order, size prefix included. Records are not copied. Gaps are
     /// in the order of the partitions that have one.
     pub fn encode(&self, header: &RequestHeader) -> Result<Vec<FramePiece>, EncodeError> {
         Ok(FetchResponseBody::from(self.clone()).encode_for(&header.into())?)

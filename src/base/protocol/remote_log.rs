@@ -9,7 +9,7 @@ const REMOTE_SIZE_TAG: i32 = 10_000;
 
 const UNKNOWN_SIZE: i64 = -1;
 
-/// What a broker knows about the remote segments of a partition of a tiered topic.
+/// A broker's information about the remote segments of a partition of a tiered topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct RemoteLog {

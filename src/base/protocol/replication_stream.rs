@@ -24,7 +24,8 @@ pub const QUICK_RETRANSMISSION_TAG: i32 = 10_102;
 pub const RECORDS_SIZE_MAX: usize = 128 << 20;
 /// No message has more bytes besides its records.
 pub const HEADER_SIZE_MAX: usize = 40;
-/// Smaller pieces of records are copied, which is cheaper than another element of a vectored write.
+/// Smaller buffers of records are copied, which is cheaper than another element of a vectored
+/// write.
 const COPIED_SIZE_MAX: usize = 512;
 
 const HEARTBEAT: u8 = 0;
@@ -41,7 +42,7 @@ const WINDOW: u8 = 8;
 pub type LaneId = u64;
 type Tags = BTreeMap<i32, Bytes>;
 
-/// What a leader tells a follower about itself, besides its ID and broker epoch.
+/// A leader's description of itself for a follower, besides its ID and broker epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Greeting {
     /// Each of them may open a stream.
@@ -316,7 +317,7 @@ impl Outbox {
         }
     }
 
-    /// Adds an append whose records are in several pieces.
+    /// Adds an append whose records are in several buffers.
     pub fn put_append(&mut self, lane: LaneId, offsets: PushedOffsets, records: Vec<Bytes>) {
         let size: usize = records.iter().map(Bytes::len).sum();
         assert!(size <= RECORDS_SIZE_MAX, "an append of {size} bytes");

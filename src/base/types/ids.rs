@@ -35,7 +35,7 @@ pub const TOPIC_NAME_SIZE_MAX: usize = 249;
 pub struct ShardId(pub u16);
 
 impl ShardId {
-    /// The shard's slot in a table with one entry a shard.
+    /// The shard's slot in a table with one entry per shard.
     pub fn index(self) -> usize {
         usize::from(self.0)
     }
@@ -93,7 +93,7 @@ impl fmt::Debug for TopicId {
 pub struct DirectoryId(pub [u8; 16]);
 
 impl DirectoryId {
-    /// Nobody has said yet in which directory (Kafka's `DirectoryId.UNASSIGNED`).
+    /// No directory has been assigned yet (Kafka's `DirectoryId.UNASSIGNED`).
     pub const UNASSIGNED: DirectoryId = DirectoryId([0; 16]);
 
     /// Parses the form that [`fmt::Display`] prints; `None` for anything else.
@@ -170,7 +170,7 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// A partition by its topic's id: what two topics of the same name in succession do not share.
+/// A partition by its topic's id, which distinguishes a recreated topic from its predecessor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct TopicIdPartition {
     pub topic_id: TopicId,

@@ -120,7 +120,7 @@ pub enum CopyState {
     Sealed,
 }
 
-/// What the leader of a mirrored partition reports.
+/// The status that the leader of a mirrored partition reports.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopyStatus {
     pub state: CopyState,

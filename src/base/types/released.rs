@@ -90,7 +90,7 @@ impl ErrorCode {
 
     /// Whether a client may simply try again (Kafka's `RetriableException`).
     pub fn is_retriable(self) -> bool {
-        // Kafka retries this one too, but the released method never said so.
+        // Kafka retries this one too, but the released method returns false for it.
         self != ErrorCode::UnstableOffsetCommit && KafkaErrorCode::from(self).is_retriable()
     }
 

@@ -1,4 +1,4 @@
-//! The two kinds of time: what a clock on the wall says, and what only goes forward.
+//! The two kinds of time: wall clock and monotonic.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
@@ -46,7 +46,7 @@ impl Sub<Monotonic> for Monotonic {
     }
 }
 
-/// What a wall clock showed at a monotonic time of this process. The clock may be another node's.
+/// A wall clock reading at a monotonic time of this process. The clock may be another node's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClockReading {
     pub wall: Timestamp,

@@ -1,6 +1,6 @@
-//! LZ4 frames as Kafka's own reader takes them: one frame of independent blocks, no dictionary.
-//! Anything else would be stored and then break every Java consumer, so it is refused here. The
-//! frame reader of `lz4_flex` is not used: it takes a frame without its end mark.
+//! LZ4 frames as Kafka's own reader accepts them: one frame of independent blocks, no dictionary.
+//! Anything else would be stored and then break every Java consumer, so it is rejected here. The
+//! frame reader of `lz4_flex` is not used: it accepts a frame without its end mark.
 
 use std::io::{self, Read};
 
@@ -11,7 +11,7 @@ use super::{lz4_block, lz4_chains};
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 
 /// Flags: version 01 and independent blocks are required, the reserved bits and the dictionary's
-/// must be clear, the others say what follows.
+/// must be clear, the others indicate optional fields.
 const FLAGS_FIXED_MASK: u8 = 0b1110_0011;
 const FLAGS_FIXED: u8 = 0b0110_0000;
 const FLAG_BLOCK_CHECKSUM: u8 = 0b0001_0000;

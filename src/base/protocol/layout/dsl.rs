@@ -1,4 +1,4 @@
-//! The words in which layouts are written.
+//! The building blocks of layouts.
 
 use kafka_protocol::protocol::StrBytes;
 
@@ -89,7 +89,7 @@ pub struct Field {
     pub versions: Versions,
     /// The versions in which it may be null.
     pub nullable: Versions,
-    /// Its tag, when it stands in the tagged section (KIP-482).
+    /// Its tag, if it is in the tagged section (KIP-482).
     pub tag: Option<u32>,
 }
 
@@ -128,7 +128,7 @@ impl Field {
         self
     }
 
-    /// Stands in the tagged section under this tag.
+    /// Puts the field in the tagged section under this tag.
     pub const fn tagged(mut self, tag: u32) -> Field {
         self.tag = Some(tag);
         self
