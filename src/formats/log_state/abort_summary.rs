@@ -1,4 +1,4 @@
-//! What a checkpoint records about a segment's `.txnindex`.
+//! A checkpoint's summary of a segment's `.txnindex`.
 //!
 //! Kafka's format has no checksum, and a missing file means "no aborts". The summary therefore
 //! decides what the file must contain, and which reads need it.

@@ -111,8 +111,8 @@ pub fn decode_partition_metadata(text: &str) -> Result<TopicId, FormatError> {
     })
 }
 
-/// Our key in `meta.properties` for the CRC32C of all lines before it; Kafka passes over it.
-/// Directories that were formatted before there was the key go without.
+/// Ringlog's key in `meta.properties` for the CRC32C of all lines before it; Kafka ignores it.
+/// Directories that were formatted before the key existed lack it.
 const CHECKSUM_KEY: &str = "ringlog.crc32c";
 
 /// Marks a file of ours whose cluster ID has Java's escapes, as Kafka's files always have. Without
@@ -157,12 +157,12 @@ fn check_sum(text: &str) -> Result<(), FormatError> {
     )))
 }
 
-/// `meta.properties`: whose log directory this is (version 1, KIP-858).
+/// `meta.properties`: the cluster and node that own a log directory (version 1, KIP-858).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MetaProperties {
     pub cluster_id: String,
     pub node_id: NodeId,
-    /// Of this one directory.
+    /// The ID of this directory.
     pub directory_id: DirectoryId,
 }
 
@@ -245,8 +245,8 @@ impl MetaProperties {
         )
     }
 
-    /// Reads a file of Kafka's or ours: `key=value` lines in any order, `#` comments. What stands
-    /// before a checksum must agree with it.
+    /// Reads Kafka's or Ringlog's file: `key=value` lines in any order, `#` comments. The lines
+    /// before a checksum must match it.
     pub fn decode(text: &str) -> Result<MetaProperties, FormatError> {
         check_sum(text)?;
         let mut values = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! What can be wrong with the contents of a small file.
+//! Errors in the contents of a small file.
 
 /// Why the contents of a file beside the segments cannot be used. The caller names the file.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

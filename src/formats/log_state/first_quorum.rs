@@ -1,4 +1,4 @@
-//! The line of `meta.properties` that says how a node without metadata starts its quorum.
+//! The line of `meta.properties` that determines how a node without metadata starts its quorum.
 
 use ringlog_base::types::NodeId;
 use ringlog_settings::config::{InitialVoter, InitialVoters};
@@ -10,7 +10,8 @@ const STANDALONE_KEY: &str = "ringlog.quorum";
 const STANDALONE: &str = "standalone";
 const INITIAL_VOTERS_KEY: &str = "ringlog.quorum.initial.controllers";
 
-/// What a cluster member was formatted with. The line stays after the quorum exists.
+/// The quorum option that a cluster member was formatted with. The line stays after the quorum
+/// exists.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum FirstQuorum {
     /// The quorum of `controller.quorum.voters`, or an existing dynamic one.

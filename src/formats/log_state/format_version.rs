@@ -29,8 +29,8 @@ pub const SINGLE_NODE_FORMAT_VERSION: u32 = 2;
 /// The version of a new directory. It is raised when a feature first needs a higher one.
 pub(super) const INITIAL_FORMAT_VERSION: u32 = 1;
 
-/// Our key in `meta.properties`; Kafka's tools pass over it. Directories that were formatted before
-/// there was the key are in version 1.
+/// Ringlog's key in `meta.properties`; Kafka's tools ignore it. Directories that were formatted
+/// before the key existed are in version 1.
 pub(super) const FORMAT_KEY: &str = "ringlog.format";
 
 /// The key with the release that last wrote `meta.properties`. Releases up to 0.2.0 omit it.
@@ -44,8 +44,8 @@ const FIRST_LEVEL_KEY: &str = "ringlog.initial.metadata.version";
 /// [`FIRST_LEVEL_KEY`], which release 0.4.0 would read as a request for level 0.
 const FIRST_RINGLOG_LEVEL_KEY: &str = "ringlog.initial.ringlog.version";
 
-/// The version that a `meta.properties` names, whatever else is in it. `None`: it was formatted by
-/// Kafka, or by us before there was the key.
+/// Returns the version in a `meta.properties`, ignoring its other contents. `None` if it was
+/// formatted by Kafka, or by Ringlog before the key existed.
 pub fn format_version(meta_properties: &str) -> Result<Option<u32>, FormatError> {
     version_under(FORMAT_KEY, meta_properties)
 }

@@ -85,7 +85,7 @@ pub fn parse_ring_name(name: &str) -> Option<(u16, Ring)> {
     Some((shard, ring))
 }
 
-/// Says which part of each ring recovery must replay.
+/// Records which part of each ring recovery must replay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JournalHeader {
     /// Random, so that no record value can imitate a frame.

@@ -30,7 +30,7 @@ impl fmt::Display for JournalId {
     }
 }
 
-/// What a log's checkpoint says about journals.
+/// A checkpoint's record of its log's dependency on a journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum JournalLink {
     /// The checkpoint has no such field, like those of release 0.3.0.

@@ -23,8 +23,9 @@ pub struct LeaderEpochCache {
 }
 
 impl LeaderEpochCache {
-    /// Notes that `epoch` starts at `start_offset`; `true` if that changed anything. Entries that
-    /// it contradicts (a later epoch, or a start at or behind it) go.
+    /// Records that `epoch` starts at `start_offset`, and returns whether that changed anything.
+    /// Removes conflicting entries: those with a later epoch, or that start at or after
+    /// `start_offset`.
     pub fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
         if epoch < 0 || self.latest_epoch() == Some(epoch) {
             return false;
@@ -57,9 +58,9 @@ impl LeaderEpochCache {
         after.checked_sub(1).map(|index| self.entries[index].epoch)
     }
 
-    /// The largest known epoch not above `epoch`, and the offset at which it ended: what
-    /// OffsetForLeaderEpoch answers. `None` when `epoch` is above all known ones or -1, which is
-    /// none; an epoch below all known ones ended where the first known one starts.
+    /// Returns the largest known epoch not above `epoch` and its end offset, as for
+    /// OffsetForLeaderEpoch. Returns `None` if `epoch` is above all known ones or -1 (no epoch). An
+    /// epoch below all known ones ended where the first known one starts.
     pub fn end_offset_for(
         &self,
         epoch: LeaderEpoch,
@@ -79,7 +80,7 @@ impl LeaderEpochCache {
         }
     }
 
-    /// Forgets epochs that start at or behind `end_offset`, the log's new end.
+    /// Forgets epochs that start at or after `end_offset`, the log's new end.
     pub fn truncate_from_end(&mut self, end_offset: Offset) {
         self.entries.retain(|entry| entry.start_offset < end_offset);
     }

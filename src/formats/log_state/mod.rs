@@ -1,6 +1,6 @@
-//! What a log knows without a disk: its producers, its leader epochs, and the formats of the small
-//! files beside the segments. No IO, no clock: the partition's state machine and the simulator use
-//! it as it is.
+//! A log's in-memory state, such as its producers and leader epochs, and the formats of the small
+//! files beside the segments. It does no I/O and reads no clock, so the partition's state machine
+//! and the simulator use it as it is.
 //!
 //! | file on disk | here |
 //! |---|---|
@@ -8,7 +8,8 @@
 //! | `<offset>.index`, `<offset>.timeindex` | [`OffsetIndexEntry`], [`TimeIndexEntry`] |
 //! | `<offset>.txnindex` | [`AbortedTransaction`] |
 //! | `leader-epoch-checkpoint` | [`LeaderEpochCache::encode`], [`LeaderEpochCache::decode`] |
-//! | `recovery-point-offset-checkpoint` and its like | [`encode_offsets`], [`decode_offsets`] |
+//! | `recovery-point-offset-checkpoint` and similar files | [`encode_offsets`], [`decode_offsets`]
+//! |
 //! | `partition.metadata` | [`encode_partition_metadata`], [`decode_partition_metadata`] |
 //! | `meta.properties` | [`MetaProperties`], [`format_version`] |
 //! | `ringlog-checkpoint` | [`RecoveryCheckpoint`] |
@@ -17,7 +18,7 @@
 //! | `ringlog-ring-ends` | `ring_ends` |
 //! | `ringlog-verification` | [`VerificationProgress`] |
 //!
-//! All but the last five are Kafka's, byte for byte; `docs/disk-format.md` draws them.
+//! All but the last five are Kafka's, byte for byte; `docs/disk-format.md` describes them.
 
 mod abort_summary;
 mod checkpoint_text;

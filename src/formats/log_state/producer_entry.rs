@@ -22,7 +22,7 @@ const EARLIER_BATCHES_TIME: Duration = Duration::from_mins(15);
 /// `sequence` of a producer that has none yet.
 pub(super) const NO_SEQUENCE: i32 = -1;
 
-/// Where one batch of a producer stands, in its sequence and in the log.
+/// The position of a producer's batch, in its sequence and in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BatchMetadata {
     pub last_sequence: i32,
@@ -49,7 +49,7 @@ impl BatchMetadata {
 pub struct ProducerEntry {
     pub producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
-    /// Of the last transaction marker; -1 before the first.
+    /// The coordinator epoch of the last transaction marker; -1 before the first.
     pub coordinator_epoch: i32,
     /// Timestamp of the last batch or marker; expiry counts from it.
     pub last_timestamp: Timestamp,
@@ -133,7 +133,7 @@ impl ProducerEntry {
             .map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
-    /// The batch kept that has exactly these sequences: what a retry repeats.
+    /// Returns the retained batch with exactly these sequences, which a retry would duplicate.
     pub(super) fn find_duplicate(
         &self,
         base_sequence: i32,
@@ -154,7 +154,7 @@ impl ProducerEntry {
         found.filter(|it| last.last_offset - it.last_offset < i64::from(i32::MAX / 2))
     }
 
-    /// A newer epoch starts its sequences anew.
+    /// A newer epoch restarts its sequences.
     pub(super) fn enter_epoch(&mut self, producer_epoch: ProducerEpoch) {
         if self.producer_epoch != producer_epoch {
             self.producer_epoch = producer_epoch;

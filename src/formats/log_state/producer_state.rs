@@ -1,5 +1,5 @@
-//! The idempotent producers of a partition (KIP-98): which retry is a duplicate, which sequence a
-//! gap. Semantics of Kafka's `ProducerStateManager` and `ProducerAppendInfo`.
+//! The idempotent producers of a partition (KIP-98): detects duplicates and sequence gaps, with the
+//! semantics of Kafka's `ProducerStateManager` and `ProducerAppendInfo`.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const SNAPSHOT_ENTRY_SIZE: usize = 46;
 /// The CRC covers what follows it.
 const SNAPSHOT_CRC_END: usize = 6;
 
-/// Brokers give out ids from 0 on and never come here.
+/// Brokers assign IDs from 0 upwards and never reach this.
 const GIVEN_IDS_END: ProducerId = 1 << 62;
 
 /// The producers that one partition remembers, unless more have open transactions.
@@ -27,10 +27,10 @@ const PRODUCERS_MAX: usize = 100_000;
 /// How many producers are evicted together, because choosing them reads all entries.
 const EVICTION_COUNT: usize = PRODUCERS_MAX / 10;
 
-/// Size of a `.snapshot` file at most: of as many producers as it can count.
+/// The largest `.snapshot` file: one with as many producers as its count field allows.
 pub const SNAPSHOT_SIZE_MAX: usize = SNAPSHOT_HEADER_SIZE + i32::MAX as usize * SNAPSHOT_ENTRY_SIZE;
 
-/// What a batch says of its producer.
+/// The producer fields of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerBatch {
     pub producer_id: ProducerId,
@@ -47,12 +47,12 @@ impl ProducerBatch {
     }
 }
 
-/// What [`ProducerState::check_sequence`] says of a batch.
+/// The result of [`ProducerState::check_sequence`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SequenceVerdict {
     /// Next in its producer's sequence: append it.
     New,
-    /// A retry of a batch that is in the log: answer with that one's offsets.
+    /// A retry of a batch that is in the log: respond with the original's offsets.
     Duplicate(BatchMetadata),
     /// Reject it with INVALID_PRODUCER_EPOCH or OUT_OF_ORDER_SEQUENCE_NUMBER.
     Refused(KafkaErrorCode),
@@ -67,7 +67,7 @@ pub struct ProducerState {
 }
 
 impl ProducerState {
-    /// Whether a client's batch comes next, is a retry, or must be refused. Changes nothing.
+    /// Whether a client's batch comes next, is a retry, or must be rejected. Changes nothing.
     ///
     /// An unknown producer may start with any sequence: its earlier batches may have been deleted
     /// by retention.
@@ -95,8 +95,8 @@ impl ProducerState {
         }
     }
 
-    /// Takes in a batch that was appended at `base_offset`. Also for batches found in the log at
-    /// recovery: those are never refused.
+    /// Applies a batch that was appended at `base_offset`. Recovery also uses it for the batches in
+    /// the log, which are never rejected.
     pub fn apply(&mut self, batch: &ProducerBatch, base_offset: Offset, timestamp: Timestamp) {
         self.apply_in_epoch(batch, base_offset, timestamp, 0);
     }
@@ -179,11 +179,11 @@ impl ProducerState {
         }
     }
 
-    /// Forgets producers without an open transaction that have been silent for `expiration`
-    /// (`producer.id.expiration.ms`): by the wall clock since the largest timestamp of their last
-    /// batch, as Kafka's `ProducerStateManager.isProducerExpired`, and by this process' own clock
-    /// since a look at them that found nothing new. To be called now and then, with a `now` that
-    /// does not decrease; how many were forgotten.
+    /// Removes producers without an open transaction that have been idle for `expiration`
+    /// (`producer.id.expiration.ms`), and returns their number. Both clocks must agree: the wall
+    /// clock since the largest timestamp of their last batch, as in Kafka's
+    /// `ProducerStateManager.isProducerExpired`, and the monotonic clock since the first check
+    /// after that batch. Call it periodically, with a `now` that never decreases.
     pub fn expire(&mut self, now: Monotonic, wall_clock: Timestamp, expiration: Duration) -> usize {
         let expiration_ms = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
         self.entries.retain(|entry| {
@@ -243,7 +243,8 @@ impl ProducerState {
         }
     }
 
-    /// Takes the producers `ids` from `replayed`, the result of a replay that ended at the cut.
+    /// Takes the producers `ids` from `replayed`, the result of a replay that ended at the
+    /// truncation point.
     #[doc(hidden)]
     pub fn restore(&mut self, ids: &[ProducerId], replayed: &ProducerState) {
         for id in ids {
@@ -258,7 +259,7 @@ impl ProducerState {
             let entry = found.or(kept.filter(|kept| !kept.is_transactional()));
             entry.into_iter().for_each(|entry| self.insert(entry));
         }
-        // A producer may have expired after a marker that is now cut.
+        // A producer may have expired after a marker that is now truncated.
         for entry in replayed.iter() {
             if entry.current_txn_first_offset.is_some() && self.get(entry.producer_id).is_none() {
                 self.insert(entry.clone());

@@ -1,4 +1,4 @@
-//! `ringlog-checkpoint`: what recovery may believe without reading the log.
+//! `ringlog-checkpoint`: the state that recovery may trust without reading the log.
 
 use ringlog_base::types::{ByteReader, Offset, ReadFault, Timestamp};
 
@@ -12,18 +12,20 @@ use super::{
 
 const MAGIC: &[u8; 8] = b"RINGLOGC";
 const VERSION: u16 = 1;
-/// Of a checkpoint with [`RecoveryCheckpoint::gaps_end`], which follows at the end of the payload.
+/// The version of a checkpoint with [`RecoveryCheckpoint::gaps_end`], which follows at the end of
+/// the payload.
 const VERSION_GAPS: u16 = 2;
-/// Of a log that has had transactions. It has `gaps_end`, and ends with their state.
+/// The version for a log that has had transactions. It has `gaps_end`, and ends with their state.
 const VERSION_TRANSACTIONS: u16 = 3;
 /// Magic, version, the version inverted, size of the payload, CRC32C of the payload.
 const HEADER_SIZE: usize = 20;
 
 /// A point in the log below which everything is known to be durable, and all that a restart needs
-/// to go on from there. Holds what Kafka's checkpoints and snapshots do not: all retained batches
-/// of each producer, the state of the indexes, the limit of what may be lost.
+/// to continue from there. Unlike Kafka's checkpoints and snapshots, it holds all retained batches
+/// of each producer, the state of the indexes, and the limit on unflushed bytes.
 ///
-/// On disk it has two slots of equal size, written in turn; the newest one with a good CRC counts.
+/// On disk it has two slots of equal size, written alternately. The newest one with a valid CRC
+/// applies.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RecoveryCheckpoint {
     /// Counts the checkpoints of this log.
@@ -36,7 +38,7 @@ pub struct RecoveryCheckpoint {
     /// Entries of that segment's index files which were durable before this checkpoint.
     pub offset_index_entry_count: u32,
     pub time_index_entry_count: u32,
-    /// The entries behind those, which the files need not have yet.
+    /// The entries after those, which the files need not have yet.
     pub offset_index_tail: Vec<OffsetIndexEntry>,
     pub time_index_tail: Vec<TimeIndexEntry>,
     /// Bytes since the last entry of the offset index.
@@ -46,11 +48,11 @@ pub struct RecoveryCheckpoint {
     pub max_timestamp_offset: Offset,
     /// Timestamp of that segment's first batch, from which time-based rolling counts.
     pub first_timestamp: Timestamp,
-    /// In class P no more than these bytes were ever written behind the last completed flush;
-    /// 0 in class K, where no such promise is made.
+    /// In power-safe mode, the most bytes that were ever written after the last completed flush. 0
+    /// in kill-safe mode, which has no such guarantee.
     pub unflushed_bytes_max: u64,
-    /// Below this offset others may be missing: Kafka's compaction took them before the log was
-    /// taken over. 0 where none may.
+    /// Below this offset others may be missing: Kafka's compaction removed them before the log was
+    /// imported. 0 if no gaps are allowed.
     pub gaps_end: Offset,
 }
 
@@ -122,7 +124,7 @@ impl RecoveryCheckpoint {
         bytes
     }
 
-    /// Reads one slot; what follows the checkpoint in it is ignored.
+    /// Reads one slot, and ignores any bytes after the checkpoint.
     pub fn decode(slot: &[u8]) -> Result<RecoveryCheckpoint, FormatError> {
         RecoveryCheckpoint::decode_linked(slot).map(|(checkpoint, _)| checkpoint)
     }
@@ -136,7 +138,8 @@ impl RecoveryCheckpoint {
         }
         let version = u16::from_be_bytes(header.at("the header").raw()?);
         let inverted = u16::from_be_bytes(header.at("the header").raw()?);
-        // 0: from before it was written. Otherwise a flipped bit is no newer release.
+        // Older releases write 0 here. Otherwise the check keeps a flipped bit from looking like a
+        // newer release's version.
         if inverted != 0 && inverted != !version {
             return Err(FormatError::Content(format!(
                 "the version field ({version}) is corrupt"
@@ -157,34 +160,34 @@ impl RecoveryCheckpoint {
         Ok((checkpoint, JournalLink::decode(payload.0)))
     }
 
-    /// The version of a slot that a newer release wrote, if there is one: then what
-    /// [`RecoveryCheckpoint::newest`] finds is out of date.
+    /// The version of a slot that a newer release wrote, if there is one. The result of
+    /// [`RecoveryCheckpoint::newest`] is then out of date.
     pub fn newer_version(file: &[u8]) -> Option<i64> {
         FoundCheckpoints::of(file).newer_version
     }
 
     /// The newest checkpoint of a whole file (two slots of equal size) and the slot it is in;
-    /// `None` when neither is good.
+    /// `None` when neither is valid.
     pub fn newest(file: &[u8]) -> Option<(RecoveryCheckpoint, usize)> {
         FoundCheckpoints::of(file).newest
     }
 }
 
-/// What the slots of a file hold. They may be read one after the other: with very many producers
-/// each is large.
+/// The checkpoints in a file's slots. The slots can be read one at a time, because each is large if
+/// there are very many producers.
 #[derive(Debug, Default)]
 pub struct FoundCheckpoints {
     /// See [`RecoveryCheckpoint::newest`].
     pub newest: Option<(RecoveryCheckpoint, usize)>,
     /// See [`RecoveryCheckpoint::newer_version`].
     pub newer_version: Option<i64>,
-    /// A slot was written and cannot be read: by a loss of power in the middle of a checkpoint, or
-    /// since it is damaged. Then the newest that was found may be the one before the newest.
+    /// A slot was written but is unreadable, after a power loss during a checkpoint or through
+    /// corruption. The checkpoint that was found may then not be the newest.
     pub has_spoilt_slot: bool,
 }
 
 impl FoundCheckpoints {
-    /// Of a whole file.
+    /// Reads a whole file.
     pub fn of(file: &[u8]) -> FoundCheckpoints {
         FoundCheckpoints::with_link(file).0
     }
@@ -199,7 +202,7 @@ impl FoundCheckpoints {
         (found, link)
     }
 
-    /// Looks at one slot, the first before the second.
+    /// Reads one slot. The first must be added before the second.
     pub fn add(&mut self, slot: usize, bytes: &[u8]) {
         self.add_linked(slot, bytes, &mut JournalLink::default());
     }
@@ -292,7 +295,7 @@ fn decode_payload(
         checkpoint.gaps_end = payload.at("the gap end offset").i64()?;
     }
     if payload.0.is_empty() && version < VERSION_TRANSACTIONS {
-        // From before the tails; who knows of none takes the next lookups' longer way.
+        // An older checkpoint without index tails. Their absence only makes lookups slower.
         return Ok(checkpoint);
     }
     payload.at("the index tails");
@@ -355,7 +358,8 @@ fn decode_transactions(
     Ok(())
 }
 
-/// What no writer says. The log's start may be behind the end here, which a truncation takes back.
+/// Rejects offsets that no writer produces. The log start offset may exceed the end offset, as in
+/// the checkpoint that a truncation writes.
 fn check_offsets(checkpoint: &RecoveryCheckpoint) -> Result<(), FormatError> {
     let (base_offset, state) = (checkpoint.segment_base_offset, &checkpoint.state);
     let (start, end) = (state.log_start_offset, state.log_end_offset);

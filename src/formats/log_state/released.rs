@@ -5,14 +5,14 @@ use ringlog_base::types::ErrorCode;
 use super::producer_entry::BatchMetadata;
 use super::producer_state::{ProducerBatch, ProducerState, SequenceVerdict};
 
-/// What [`ProducerState::check`] says of a batch.
+/// The result of [`ProducerState::check`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SequenceCheck {
     /// Next in its producer's sequence: append it.
     New,
-    /// A retry of a batch that is in the log: answer with that one's offsets.
+    /// A retry of a batch that is in the log: respond with the original's offsets.
     Duplicate(BatchMetadata),
-    /// Refuse it: [`ErrorCode::InvalidProducerEpoch`] or [`ErrorCode::OutOfOrderSequenceNumber`].
+    /// Reject it: [`ErrorCode::InvalidProducerEpoch`] or [`ErrorCode::OutOfOrderSequenceNumber`].
     Refused(ErrorCode),
 }
 

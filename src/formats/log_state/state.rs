@@ -4,11 +4,11 @@ use ringlog_base::types::Offset;
 
 use super::{LeaderEpochCache, ProducerState};
 
-/// What a log knows of its records. Owned by the log, on its shard; lent to the partition's state
-/// machine for one step at a time.
+/// The state that a log derives from its records. Owned by the log, on its shard; lent to the
+/// partition's state machine for one step at a time.
 ///
-/// **Invariant:** `log_end_offset` counts what was appended, written or not; nothing here says what
-/// may be acknowledged.
+/// **Invariant:** `log_end_offset` includes all appended records, written or not. This state does
+/// not determine what may be acknowledged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogState {
     pub producers: ProducerState,
@@ -29,7 +29,7 @@ impl LogState {
         }
     }
 
-    /// The log starts at `offset`, unless it starts behind that already.
+    /// Raises the log start offset to `offset`, unless it is already higher.
     pub fn raise_log_start(&mut self, offset: Offset) {
         self.log_start_offset = self.log_start_offset.max(offset);
         self.epochs.truncate_from_start(self.log_start_offset);

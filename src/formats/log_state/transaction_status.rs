@@ -1,4 +1,4 @@
-//! What decides whether a partition accepts a producer's transactional batch or marker.
+//! The state that decides whether a partition accepts a producer's transactional batch or marker.
 
 use ringlog_base::types::{ProducerEpoch, ProducerId};
 
@@ -8,7 +8,7 @@ use super::ProducerState;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TransactionStatus {
     pub producer_epoch: ProducerEpoch,
-    /// Of the last marker; -1 before the first.
+    /// The coordinator epoch of the last marker; -1 before the first.
     pub coordinator_epoch: i32,
     /// The producer has transactional batches after its last marker.
     pub is_open: bool,

@@ -43,7 +43,7 @@ impl Transactions {
         self.open.remove(&(first_offset, producer_id));
     }
 
-    /// Notes the marker of a transaction that is no longer open. Returns its index entry, which
+    /// Records the marker of a transaction that is no longer open. Returns its index entry, which
     /// applies if the marker is an abort.
     pub(super) fn end(&mut self, producer_id: ProducerId, ended: Ended) -> AbortedTransaction {
         let is_inside = |last: &mut Ended| last.first_offset >= ended.first_offset;
@@ -87,10 +87,11 @@ impl Transactions {
         while self.ended.pop_front_if(is_stable).is_some() {}
     }
 
-    /// Takes the ended transactions of `later`, the same log's state before it was cut at `end`.
+    /// Takes the ended transactions of `later`, the same log's state before it was truncated at
+    /// `end`.
     pub fn rewind_from(&mut self, later: &Transactions, end: Offset) {
         let begun = later.ended.iter().filter(|it| it.first_offset < end);
-        // An entry whose marker is cut may stand for others whose markers are not.
+        // An entry whose marker is truncated may stand for others whose markers are not.
         let cut = begun.map(|it| Ended {
             marker_offset: it.marker_offset.min(end - 1),
             ..*it

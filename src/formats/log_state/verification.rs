@@ -27,7 +27,7 @@ pub struct VerificationProgress {
     pub pass_began_at: Timestamp,
     /// The pass has skipped a segment that it could not read.
     pub has_skipped: bool,
-    /// In the order of their turns. Empty between passes.
+    /// In the order of verification. Empty between passes.
     pub logs: Vec<UnverifiedRange>,
 }
 
