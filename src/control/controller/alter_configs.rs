@@ -1,12 +1,13 @@
-//! Settings of topics and brokers changed (Kafka's `ConfigAdminManager` and
+//! Changes the settings of topics and brokers (Kafka's `ConfigAdminManager` and
 //! `ConfigurationControlManager`).
 //!
 //! # Non-obvious
-//! - Kafka checks brokers' settings on the broker and topics' on its controller, and their answers
-//!   differ: a wrong value is INVALID_REQUEST for a broker and INVALID_CONFIG for a topic.
-//! - A resource that cannot be changed as asked is not changed at all; the others of the request
-//!   are.
-//! - A key is taken away whatever its name, so that one that no release knows can be.
+//! - Kafka checks brokers' settings on the broker and topics' on its controller, and their
+//!   responses differ: an invalid value is INVALID_REQUEST for a broker and INVALID_CONFIG for a
+//!   topic.
+//! - A resource is changed entirely or not at all. Its failure does not affect the request's other
+//!   resources.
+//! - Any key can be deleted, even one that no release knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,7 @@ use super::tiering::keep_restore_source;
 /// Why one resource is not changed.
 pub(super) struct Refusal(pub(super) KafkaErrorCode, pub(super) String);
 
-/// What a key gets: a value, or its default again.
+/// A key and its new value, or `None` to restore the default.
 type Change = (String, Option<String>);
 
 impl Controller {
@@ -204,7 +205,7 @@ impl Controller {
         current: &Overrides,
         wanted: &Overrides,
     ) -> Result<(), Refusal> {
-        // What is there already and not valid any more is not this request's.
+        // Unchanged settings that are no longer valid must not fail this request.
         let is_asked = |(name, value): &(&String, &String)| current.get(*name) != Some(*value);
         let is_sound = |name: &String| table::broker_key(name).is_some_and(|key| key.dynamic);
         let checked = wanted
@@ -222,7 +223,7 @@ impl Controller {
     }
 }
 
-/// What a request is about.
+/// The resource that a request changes.
 enum Target {
     Topic(ConfigResource),
     Broker(ConfigResource, BrokerLevel),
@@ -232,7 +233,7 @@ pub(super) fn invalid(message: String) -> Refusal {
     Refusal(KafkaErrorCode::INVALID_REQUEST, message)
 }
 
-/// Resources that stand more than once.
+/// Returns the resources that appear more than once.
 fn repeated_resources(resources: &[AlterResource]) -> BTreeSet<(i8, String)> {
     let mut seen = BTreeSet::new();
     let mut repeated = BTreeSet::new();
@@ -245,7 +246,7 @@ fn repeated_resources(resources: &[AlterResource]) -> BTreeSet<(i8, String)> {
     repeated
 }
 
-/// A name stands once, and has a value unless it is taken away.
+/// Checks that each key appears once, and has a value unless it is deleted.
 fn check_names(change: &ConfigChange) -> Result<(), Refusal> {
     let names: Vec<(&str, bool)> = match change {
         ConfigChange::Each(operations) => operations
@@ -360,7 +361,7 @@ pub(super) fn wanted(
     }
 }
 
-/// What must be recorded to get from one to the other.
+/// Returns the changes that turn `current` into `wanted`.
 pub(super) fn changes(current: &Overrides, wanted: Overrides) -> Vec<Change> {
     let gone = current.keys().filter(|name| !wanted.contains_key(*name));
     let gone: BTreeMap<String, Option<String>> = gone.map(|name| (name.clone(), None)).collect();

@@ -1,4 +1,4 @@
-//! Brokers that start, and what a new cluster begins with.
+//! Broker registration, and the first records of a new cluster.
 
 use ringlog_base::types::{KafkaErrorCode, Release};
 use ringlog_machines::metadata::{FeatureRecord, MetadataRecord, RegisterBroker};

@@ -1,5 +1,5 @@
-//! Metadata that are older than the partitions' logs: somebody has restored them from a copy. What
-//! was given out since must not be given out again.
+//! Handles metadata that is older than the partitions' logs, because it was restored from a backup.
+//! Epochs and producer IDs that were assigned since then must not be assigned again.
 
 use ringlog_base::types::{LeaderEpoch, PartitionIndex, TopicIdPartition};
 use ringlog_machines::metadata::{MetadataRecord, ProducerIdsRecord};
@@ -7,19 +7,19 @@ use ringlog_machines::metadata::{MetadataRecord, ProducerIdsRecord};
 use super::machine::Controller;
 use super::request::{BaseDecision, ControllerResponse, LogsAhead};
 
-/// Starts that may lie between a copy of the metadata log and now. An epoch that is further ahead
-/// is damage, which would use up those that there are.
+/// The most restarts between a backup of the metadata log and now. An epoch that is further ahead
+/// is corrupt, and would exhaust the epochs.
 const EPOCHS_AHEAD_MAX: LeaderEpoch = 1 << 20;
 
 impl Controller {
-    /// No partition has ever had a later epoch, those of deleted topics neither; `None` before the
-    /// first partition.
+    /// Returns the highest leader epoch that any partition has had, including those of deleted
+    /// topics. `None` before the first partition.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.latest_epoch
     }
 
-    /// Partitions have been led in `epoch`, whether the metadata know of it or not: the next
-    /// registration passes it. Whether they say something else.
+    /// Records that partitions have been led in `epoch`, even if the metadata lacks it, so that the
+    /// next registration exceeds it. Returns whether the metadata had a different latest epoch.
     pub fn recall_epoch(&mut self, epoch: LeaderEpoch) -> bool {
         let known = self.latest_epoch;
         if epoch.saturating_sub(known.unwrap_or(0)) <= EPOCHS_AHEAD_MAX {
@@ -28,7 +28,8 @@ impl Controller {
         known != Some(epoch)
     }
 
-    /// The records by which all partitions are led in the latest epoch. They need not be one batch.
+    /// Returns the records that move all partitions to the latest epoch. They need not be one
+    /// batch.
     pub fn lead_all_in_latest_epoch(&self) -> Vec<MetadataRecord> {
         let latest = self.latest_epoch.unwrap_or(0);
         let mut records = Vec::new();
@@ -46,7 +47,7 @@ impl Controller {
         records
     }
 
-    /// Only what is behind changes.
+    /// Raises only the epochs and the producer ID in which the metadata lags the logs.
     pub(super) fn catch_up(&self, ahead: &LogsAhead) -> BaseDecision {
         let partitions = ahead
             .leader_epochs

@@ -1,4 +1,4 @@
-//! Partitions added to topics (Kafka's `ControllerApis` and `ReplicationControlManager`).
+//! Adds partitions to topics (Kafka's `ControllerApis` and `ReplicationControlManager`).
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::request::{
 };
 
 impl Controller {
-    /// The duplicates are answered first, then the others in their order.
+    /// The results list the duplicates first, then the other topics in request order.
     pub(super) fn create_partitions(
         &self,
         request: CreatePartitions,
@@ -120,15 +120,15 @@ impl Controller {
     }
 }
 
-/// How many partitions a topic can have whose directories, `<topic>-<partition>`, have names that a
-/// file system takes.
+/// Returns the most partitions that a topic can have before their directory names,
+/// `<topic>-<partition>`, become too long for a file system.
 fn partitions_max(topic: &str) -> usize {
     let digits = FILE_NAME_SIZE_MAX.saturating_sub(topic.len() + 1);
     let digits = u32::try_from(digits).unwrap_or(u32::MAX);
     10_usize.saturating_pow(digits)
 }
 
-/// By how many partitions a topic is to grow that has `present` of them.
+/// Returns how many partitions to add to a topic that has `present` of them.
 fn additional(grown: &GrownTopic, present: usize) -> Result<usize, Refusal> {
     let invalid = |message| Err(Refusal(KafkaErrorCode::INVALID_PARTITIONS, message));
     let wanted = usize::try_from(grown.count).unwrap_or(0);
@@ -163,7 +163,7 @@ fn additional(grown: &GrownTopic, present: usize) -> Result<usize, Refusal> {
     }
 }
 
-/// Topics that stand once, in their order, and the names that stand more than once, each once.
+/// Returns the topics that appear once, in order, and the distinct names that are repeated.
 fn split_duplicates(topics: Vec<GrownTopic>) -> (Vec<GrownTopic>, BTreeSet<String>) {
     let mut seen = BTreeSet::new();
     let mut duplicates = BTreeSet::new();

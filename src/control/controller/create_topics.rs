@@ -1,4 +1,4 @@
-//! Topics created (Kafka's `ControllerApis` and `ReplicationControlManager`).
+//! Creates topics (Kafka's `ControllerApis` and `ReplicationControlManager`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +15,8 @@ use super::machine::Controller;
 use super::placement::{Placement, Refusal};
 use super::request::{BaseDecision, ControllerResponse, CreateTopics, NewTopic, TopicCreation};
 
-/// Records of one request, hence of one atomic batch, at most (Kafka's
-/// `MAX_RECORDS_PER_USER_OP`): a request for more partitions is refused before it reserves memory.
+/// The most records of one request, and so of one atomic batch (Kafka's `MAX_RECORDS_PER_USER_OP`).
+/// A request for more partitions is rejected before it reserves memory.
 pub const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
 /// The smallest valid `segment.bytes`.
@@ -87,7 +87,7 @@ impl Controller {
                 continue;
             }
             if name == CLUSTER_METADATA_TOPIC {
-                // Not refused as a creation is: nobody asked for one.
+                // The client did not ask to create it, so it gets no creation error.
                 let (error, message) = (KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, String::new());
                 results.push(TopicCreation::error(&name, error, message));
                 continue;
@@ -352,7 +352,7 @@ impl Controller {
     }
 }
 
-/// Names that stand once, in their order, and names that stand more than once, each once.
+/// Returns the topics that appear once, in order, and the distinct names that are repeated.
 fn split_duplicates(topics: Vec<NewTopic>) -> (Vec<NewTopic>, BTreeSet<String>) {
     let mut seen = BTreeSet::new();
     let mut duplicates = BTreeSet::new();

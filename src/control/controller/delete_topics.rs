@@ -1,4 +1,4 @@
-//! Topics deleted (Kafka's `ControllerApis` and `ReplicationControlManager`).
+//! Deletes topics (Kafka's `ControllerApis` and `ReplicationControlManager`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,8 +30,8 @@ impl Controller {
         }
     }
 
-    /// Topics that a request names by id, and once by name, too. None of them is deleted, and the
-    /// answer says it where the name is.
+    /// Returns the topics that a request names by ID and also once by name. They are not deleted,
+    /// and the error is in the result for the name.
     fn named_both_ways(&self, references: &[(TopicReference, bool)]) -> BTreeSet<TopicId> {
         let by_id = references.iter().filter_map(|(reference, _)| {
             let is_by_id = reference.name.is_none() && reference.topic_id != TopicId::ZERO;
@@ -48,8 +48,8 @@ impl Controller {
             .collect()
     }
 
-    /// `repeated`: the request names the same reference more than once. `None`: the answer stands
-    /// where the request names the topic the other way.
+    /// `repeated`: the request names the same reference more than once. Returns `None` if the
+    /// result belongs to the request's other reference to the topic.
     fn delete_topic(
         &self,
         reference: TopicReference,
@@ -116,7 +116,7 @@ fn unknown(reference: TopicReference) -> TopicDeletion {
     }
 }
 
-/// Each reference once, in its order, and whether it stood more than once.
+/// Returns the distinct references in order, each with whether it was repeated.
 fn distinct(references: Vec<TopicReference>) -> Vec<(TopicReference, bool)> {
     let mut count = BTreeMap::new();
     for reference in &references {
@@ -131,7 +131,7 @@ fn distinct(references: Vec<TopicReference>) -> Vec<(TopicReference, bool)> {
         .collect()
 }
 
-/// As for a whole request that is refused, there is no sentence.
+/// There is no message, as when a whole request is rejected.
 fn deletion_disabled(reference: TopicReference) -> TopicDeletion {
     TopicDeletion {
         name: reference.name,

@@ -1,8 +1,8 @@
-//! In which of its log directories a broker keeps a partition.
+//! Chooses the log directory in which a broker keeps a partition.
 //!
-//! A new one goes where a partition has the most free space to itself, when all that are there and
-//! the new one share what is free: on equal disks that is the directory with the fewest partitions,
-//! and otherwise each takes as many as it has room for, also of many that are created at once.
+//! A new partition goes to the directory with the most free space per partition, counting the new
+//! one. On equal disks that is the directory with the fewest partitions. Otherwise directories get
+//! partitions in proportion to their free space, also when many are created at once.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use super::request::{BaseDecision, ControllerResponse};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DirectorySpace {
     pub directory_id: DirectoryId,
-    /// Of its file system.
+    /// The free bytes of its file system.
     pub free_bytes: u64,
 }
 
@@ -82,7 +82,8 @@ impl DirectoryPlacer {
     }
 }
 
-/// Whether one more partition has more space to itself in `a`; where none is free, fewer beside it.
+/// Returns whether `a` has more free space per partition after adding one. A tie goes to the
+/// directory with fewer partitions.
 fn has_more_room(a: &(DirectorySpace, u64), b: &(DirectorySpace, u64)) -> bool {
     let share = |of: &(DirectorySpace, u64), count: u64| {
         // Compares the quotients by cross-multiplication.
@@ -94,7 +95,7 @@ fn has_more_room(a: &(DirectorySpace, u64), b: &(DirectorySpace, u64)) -> bool {
 
 impl Controller {
     /// Records where this node has found partitions that the metadata has elsewhere or nowhere
-    /// (Kafka's AssignReplicasToDirs, KIP-858). Those that are not known are left out.
+    /// (Kafka's AssignReplicasToDirs, KIP-858). Unknown partitions are skipped.
     pub(super) fn assign_directories(
         &self,
         found: &[(TopicIdPartition, DirectoryId)],

@@ -23,17 +23,17 @@ use super::request::{BaseDecision, ControllerRequest, ControllerResponse, Decisi
 pub struct Controller {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) image: MetadataImage,
-    /// The broker's settings with what the image says of them. Made when they are needed: a start
-    /// replays every change that there ever was.
+    /// The broker's settings with the image's overrides. They are computed lazily, because startup
+    /// replays every past change.
     dynamic: OnceCell<DynamicBrokerConfig>,
     pub(super) colliding: BTreeMap<String, BTreeSet<Arc<str>>>,
-    /// No partition has ever had a later one, those of deleted topics neither; `None` before the
-    /// first partition.
+    /// The highest leader epoch that any partition has had, including those of deleted topics.
+    /// `None` before the first partition.
     pub(super) latest_epoch: Option<LeaderEpoch>,
     /// `None` on a single node.
     pub(super) cluster: Option<ClusterSettings>,
     pub(super) soft: SoftState,
-    /// What this node adds to the first metadata of a new cluster.
+    /// The security state that this node adds to the first metadata of a new cluster.
     pub(super) bootstrap: SecurityState,
 }
 
@@ -57,19 +57,19 @@ impl Controller {
         self.dynamic.get_or_init(|| {
             let (cluster, node) = self.image.broker_configs(self.config.node_id);
             let started = DynamicBrokerConfig::new(Arc::clone(&self.config));
-            // What does not count any more is told by the shards, which see the image as a whole.
+            // The shards log the overrides that no longer apply, because they see the whole image.
             started.with(cluster, node).0
         })
     }
 
-    /// The metadata as of the last replayed record: what the shards are given, cheap to clone.
+    /// Returns the metadata as of the last replayed record. The shards get cheap clones of it.
     pub fn image(&self) -> &MetadataImage {
         &self.image
     }
 
-    /// Answers a request. Changes nothing: the records do, when they are replayed. `directories`
-    /// are those of this node that take new partitions. The time is part of every machine's
-    /// signature; nothing that one node is asked depends on it yet.
+    /// Decides a request. Nothing changes until its records are replayed. `directories` are those
+    /// of this node that take new partitions. The time is part of every machine's signature, but no
+    /// request to a single node depends on it yet.
     ///
     /// A [`BaseDecision`] cannot hold the settings of groups, so changes to them are rejected here.
     #[doc(hidden)]
@@ -152,7 +152,7 @@ impl Controller {
         }
     }
 
-    /// Takes in one record of the metadata log and notes in `delta` what it changed.
+    /// Replays one record of the metadata log and adds its changes to `delta`.
     ///
     /// An error means that the log is corrupt: stop.
     pub fn replay(
@@ -167,7 +167,7 @@ impl Controller {
         self.image.apply(record, delta)?;
         self.latest_epoch = match record {
             MetadataRecord::Partition(record) => self.latest_epoch.max(Some(record.leader_epoch)),
-            // It bumps those of the partitions that the broker leads.
+            // A registration bumps the epochs of the partitions that the broker leads.
             MetadataRecord::RegisterBroker(_) => self.latest_epoch.map(|e| e.saturating_add(1)),
             _ => self.latest_epoch,
         };

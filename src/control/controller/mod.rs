@@ -1,6 +1,6 @@
 //! The controller: requests for topics, settings, producer ids and brokers become metadata records.
 //!
-//! [`Controller::decide`] reads and answers with records; only [`Controller::replay`] changes
+//! [`Controller::decide`] only reads, and returns records; only [`Controller::replay`] changes
 //! anything. Shard 0 drives it: it appends the records of a decision to the metadata log as one
 //! atomic batch, replays them, publishes the image to all shards, and then sends the reply.
 //! Sans-IO: topic ids and incarnation ids are random bytes that come with the request.
@@ -13,7 +13,7 @@
 //!
 //! - One request is handled, appended and replayed before the next is handled, so that two requests
 //!   cannot create the same topic.
-//! - A name that stands twice in a CreateTopics request is not created at all, not even once.
+//! - A name that appears twice in a CreateTopics request is not created at all, not even once.
 
 mod alter_configs;
 mod balance;

@@ -13,11 +13,11 @@ use super::machine::Controller;
 pub(super) const NO_USABLE_BROKER: &str =
     "All brokers are currently fenced, or have all their log directories cordoned.";
 
-/// Why something is refused: the code, and the sentence that goes with it.
+/// A rejection: the error code and its message.
 #[derive(Debug)]
 pub(super) struct Refusal(pub(super) KafkaErrorCode, pub(super) String);
 
-/// Replicas of each of some partitions, in their order.
+/// The replicas of several partitions, in partition order.
 pub(super) type Placement = Vec<Vec<NodeId>>;
 
 /// Checks a replication factor against the number of registered brokers.
@@ -66,7 +66,7 @@ impl Controller {
         }
         let brokers: Vec<NodeId> = self.image.brokers().map(|broker| broker.node_id).collect();
         let replica_count = replica_count(replication_factor, brokers.len())?;
-        // Round robin, starting where the topic's random id says, so that topics with few
+        // Round robin, from a position given by the topic's random ID, so that topics with few
         // partitions spread too.
         let first = usize::from(topic_id.0[0]);
         Ok(partitions
@@ -77,8 +77,8 @@ impl Controller {
             .collect())
     }
 
-    /// What is wrong with a partition's replicas as somebody named them. `replica_count` is that
-    /// of the topic's other partitions.
+    /// Validates a manual assignment of a partition's replicas. `replica_count` is that of the
+    /// topic's other partitions.
     pub(super) fn check_assignment(
         &self,
         broker_ids: &[NodeId],
@@ -91,7 +91,7 @@ impl Controller {
         if broker_ids.is_empty() {
             return refuse("an empty replica list.".to_owned());
         }
-        // In their order, as Kafka looks at them.
+        // Kafka checks them in sorted order.
         let mut sorted = broker_ids.to_vec();
         sorted.sort_unstable();
         let mut previous = None;
@@ -138,9 +138,9 @@ impl Controller {
 
     /// The records of a topic's new partitions, numbered from `first` on.
     ///
-    /// Kafka begins with leader epoch 0. Clients that keep the largest epoch that they have seen of
-    /// a name would be refused for ever by a topic that is made anew (KAFKA-12257), and each start
-    /// of this broker is an epoch: so they begin with the latest that there ever was.
+    /// Kafka begins with leader epoch 0. A recreated topic would then reject forever the clients
+    /// that remember the highest epoch for its name (KAFKA-12257), and each restart of this broker
+    /// adds an epoch. New partitions therefore begin with the highest epoch so far.
     pub(super) fn partition_records(
         &self,
         topic_id: TopicId,

@@ -1,10 +1,9 @@
 //! Producer ids in blocks (Kafka's `ProducerIdControlManager`).
 //!
-//! Kafka begins with 0. Whoever restores the metadata log from an older copy would have the ids
-//! given out again that were since, to producers that still run: one of two that share an id has
-//! its records taken for repeated ones, and nobody stores them. No log needs to know of an id that
-//! was given out. So a block has the number of its millisecond: what is given out later has another
-//! one, whatever the metadata have forgotten.
+//! Kafka begins with 0. After a restore of the metadata log from a backup, that would reassign the
+//! IDs of running producers. If two share an ID, the records of one are dropped as duplicates. The
+//! logs cannot prevent this, because an assigned ID need not be in any log. So a block is numbered
+//! by the current millisecond, and later blocks differ whatever the metadata has lost.
 
 use ringlog_base::types::{KafkaErrorCode, Timestamp};
 use ringlog_machines::metadata::{MetadataRecord, ProducerIdsRecord};
@@ -12,12 +11,13 @@ use ringlog_machines::metadata::{MetadataRecord, ProducerIdsRecord};
 use super::machine::Controller;
 use super::request::{BaseDecision, ControllerResponse, ProducerIdBlock};
 
-/// Ids in a block: a shard asks the controller once for so many producers.
+/// Ids in a block: a shard asks the controller once for this many producers.
 pub const PRODUCER_ID_BLOCK_SIZE: i64 = 1000;
 
 impl Controller {
     /// A block is spent when its record is durable, whether the shard uses it or not: an id is
-    /// never handed out twice. `now` is the wall clock: where it has gone back, the metadata know.
+    /// never handed out twice. `now` is the wall clock. If it has gone back, the metadata's next ID
+    /// applies.
     pub(super) fn allocate_producer_ids(&self, now: Timestamp) -> BaseDecision {
         let of_now = now.checked_mul(PRODUCER_ID_BLOCK_SIZE).unwrap_or(0);
         let first = self.image.next_producer_id().max(of_now);

@@ -37,8 +37,8 @@ pub struct Outcome {
     pub reply: ControllerReply,
 }
 
-/// The answer to the [`ControllerRequest`] of the same name; AutoCreateTopics is answered as
-/// CreateTopics.
+/// The response to the [`ControllerRequest`] of the same name; AutoCreateTopics gets a CreateTopics
+/// response.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ControllerReply {
     CreateTopics(Vec<CreateTopicResult>),
@@ -63,7 +63,7 @@ impl ControllerReply {
     }
 }
 
-/// What became of one topic of a CreateTopics request.
+/// The result for one topic of a CreateTopics request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CreateTopicResult {
     pub name: String,
@@ -75,21 +75,21 @@ pub struct CreateTopicResult {
     pub partition_count: i32,
     /// -1 on an error.
     pub replication_factor: i16,
-    /// What the request set; the defaults are added by whoever answers.
+    /// The settings from the request. The handler adds the defaults.
     pub configs: BTreeMap<String, String>,
 }
 
-/// What became of one topic of a DeleteTopics request.
+/// The result for one topic of a DeleteTopics request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DeleteTopicResult {
     pub name: Option<String>,
     pub topic_id: TopicId,
-    /// `TOPIC_DELETION_DISABLED` is known from v3 on; below, answer `INVALID_REQUEST`.
+    /// `TOPIC_DELETION_DISABLED` is known from v3 on; for older versions, return `INVALID_REQUEST`.
     pub error: ErrorCode,
     pub message: Option<String>,
 }
 
-/// What became of one topic of a CreatePartitions request.
+/// The result for one topic of a CreatePartitions request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CreatePartitionsResult {
     pub name: String,
@@ -97,7 +97,7 @@ pub struct CreatePartitionsResult {
     pub message: Option<String>,
 }
 
-/// What became of one resource.
+/// The result for one resource.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AlterResult {
     pub resource_type: i8,

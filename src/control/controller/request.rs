@@ -1,4 +1,4 @@
-//! What the controller is asked, and what it answers.
+//! The controller's requests and responses.
 
 use std::collections::BTreeMap;
 
@@ -14,26 +14,26 @@ use serde::{Deserialize, Serialize};
 pub enum ControllerRequest {
     CreateTopics(CreateTopics),
     /// Topics that a Metadata request named and that do not exist, each with a random id. One that
-    /// exists by now is no error: its id comes back.
+    /// exists by now is not an error, and its ID is returned.
     AutoCreateTopics(Vec<(String, TopicId)>),
     DeleteTopics(DeleteTopics),
     CreatePartitions(CreatePartitions),
     AlterConfigs(AlterConfigs),
     /// The next block of [`PRODUCER_ID_BLOCK_SIZE`](super::PRODUCER_ID_BLOCK_SIZE) ids: a shard
-    /// asks for one when it has used up its last. With the time on the wall clock.
+    /// asks for one when it has used up its last. The value is the wall clock time.
     AllocateProducerIds(Timestamp),
     /// This process has started; `broker_epoch` is the metadata log's end offset.
     RegisterBroker(RegisterBroker),
-    /// At a start of this node: where it keeps partitions. At most
+    /// At startup: the directories of this node's partitions. At most
     /// [`RECORDS_PER_REQUEST_MAX`](super::RECORDS_PER_REQUEST_MAX).
     AssignDirectories(Vec<(TopicIdPartition, DirectoryId)>),
-    /// At a start of this node: what its logs know and the metadata may not. The records need not
-    /// be one batch.
+    /// At startup: the epochs and producer IDs in this node's logs, which the metadata may lack.
+    /// The records need not be one batch.
     CatchUp(LogsAhead),
 }
 
-/// The answer to the [`ControllerRequest`] of the same name; AutoCreateTopics is answered as
-/// CreateTopics.
+/// The response to the [`ControllerRequest`] of the same name; AutoCreateTopics gets a CreateTopics
+/// response.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ControllerResponse {
     CreateTopics(Vec<TopicCreation>),
@@ -50,7 +50,7 @@ pub enum ControllerResponse {
 }
 
 impl ControllerResponse {
-    /// The answer when no partition of it is made after all.
+    /// Returns this response with `error` for every topic or partition that it reports as created.
     pub fn refused(mut self, error: KafkaErrorCode, message: &str) -> ControllerResponse {
         match &mut self {
             ControllerResponse::CreateTopics(results) => {
@@ -87,7 +87,7 @@ pub struct Decision {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct CreateTopics {
     pub topics: Vec<NewTopic>,
-    /// Check everything and answer as if it were done, but do nothing.
+    /// Validate the request and respond as usual, but change nothing.
     pub validate_only: bool,
 }
 
@@ -103,7 +103,7 @@ pub struct NewTopic {
     pub replication_factor: i16,
     /// If there are any, the two above must be -1.
     pub assignments: Vec<ManualAssignment>,
-    /// A value of `None` is refused, as Kafka does.
+    /// A value of `None` is rejected, as in Kafka.
     pub configs: Vec<(String, Option<String>)>,
 }
 
@@ -121,14 +121,14 @@ impl NewTopic {
     }
 }
 
-/// Who shall hold a partition's replicas; the first leads.
+/// The brokers for a partition's replicas. The first is the leader.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ManualAssignment {
     pub partition: PartitionIndex,
     pub broker_ids: Vec<NodeId>,
 }
 
-/// What became of one topic of a CreateTopics request.
+/// The result for one topic of a CreateTopics request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TopicCreation {
     pub name: String,
@@ -140,7 +140,7 @@ pub struct TopicCreation {
     pub partition_count: i32,
     /// -1 on an error.
     pub replication_factor: i16,
-    /// What the request set; the defaults are added by whoever answers.
+    /// The settings from the request. The handler adds the defaults.
     pub configs: BTreeMap<String, String>,
 }
 
@@ -172,12 +172,12 @@ pub struct TopicReference {
     pub topic_id: TopicId,
 }
 
-/// What became of one topic of a DeleteTopics request.
+/// The result for one topic of a DeleteTopics request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TopicDeletion {
     pub name: Option<String>,
     pub topic_id: TopicId,
-    /// `TOPIC_DELETION_DISABLED` is known from v3 on; below, answer `INVALID_REQUEST`.
+    /// `TOPIC_DELETION_DISABLED` is known from v3 on; for older versions, return `INVALID_REQUEST`.
     pub error: KafkaErrorCode,
     pub message: Option<String>,
 }
@@ -186,7 +186,7 @@ pub struct TopicDeletion {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct CreatePartitions {
     pub topics: Vec<GrownTopic>,
-    /// Check everything and answer as if it were done, but do nothing.
+    /// Validate the request and respond as usual, but change nothing.
     pub validate_only: bool,
 }
 
@@ -194,14 +194,13 @@ pub struct CreatePartitions {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GrownTopic {
     pub name: String,
-    /// With those that are there.
+    /// The new total, including the existing partitions.
     pub count: i32,
-    /// Who shall hold the replicas of each new partition, in their order; `None` for the
-    /// controller's choice.
+    /// The brokers for each new partition, in order; `None` for the controller's choice.
     pub assignments: Option<Vec<Vec<NodeId>>>,
 }
 
-/// What became of one topic of a CreatePartitions request.
+/// The result for one topic of a CreatePartitions request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PartitionCreation {
     pub name: String,
@@ -213,11 +212,11 @@ pub struct PartitionCreation {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AlterConfigs {
     pub resources: Vec<AlterResource>,
-    /// Check everything and answer as if it were done, but do nothing.
+    /// Validate the request and respond as usual, but change nothing.
     pub validate_only: bool,
 }
 
-/// A resource whose settings change; type and name as they came.
+/// A resource whose settings change, with the type and name from the request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AlterResource {
     /// Kafka's `ConfigResource.Type`: 2 a topic, 4 a broker (by its id; "" is all brokers), 32 a
@@ -232,21 +231,21 @@ pub struct AlterResource {
 pub enum ConfigChange {
     /// Key by key (KIP-339).
     Each(Vec<ConfigOperation>),
-    /// These, and all others get their defaults again. A value of `None` is refused.
+    /// Sets these keys and resets all others to their defaults. A value of `None` is rejected.
     Replace(Vec<(String, Option<String>)>),
 }
 
-/// What happens with one key.
+/// An operation on one key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ConfigOperation {
     pub name: String,
-    /// 0 sets, 1 takes away, 2 appends to a list, 3 takes out of a list; others are refused.
+    /// 0 sets, 1 deletes, 2 appends to a list, 3 subtracts from a list. Others are rejected.
     pub operation: i8,
-    /// May be `None` only when the key is taken away.
+    /// May be `None` only when the key is deleted.
     pub value: Option<String>,
 }
 
-/// What became of one resource.
+/// The result for one resource.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ConfigAlteration {
     pub resource_type: i8,
@@ -260,7 +259,7 @@ pub struct ConfigAlteration {
 pub struct LogsAhead {
     /// The lowest id above those of all producers that the logs remember.
     pub next_producer_id: ProducerId,
-    /// Partitions that are led in a later epoch than the metadata say.
+    /// Partitions whose logs have a later leader epoch than the metadata.
     pub leader_epochs: Vec<(TopicIdPartition, LeaderEpoch)>,
 }
 

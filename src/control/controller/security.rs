@@ -222,7 +222,7 @@ impl SecurityDraft {
     }
 }
 
-/// What the remaining filters of a DeleteAcls request may use.
+/// The budget of the remaining filters of a DeleteAcls request.
 struct DeletionBudget {
     comparisons: usize,
     count: usize,

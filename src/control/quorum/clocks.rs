@@ -6,7 +6,7 @@
 //! # Non-obvious
 //! - A reading stays valid while its voter is unreachable, because it is tied to this node's
 //!   monotonic clock. Restarting a voter therefore does not hide that this node's clock is wrong.
-//! - A delayed handshake makes its sender's clock look behind, which errs towards keeping data.
+//! - A delayed handshake makes its sender's clock seem to lag, which errs towards keeping data.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

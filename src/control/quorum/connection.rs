@@ -33,10 +33,10 @@ const FRAME_SIZE_MAX: usize = 64 << 10;
 /// A connection closes if more small messages than this wait to be sent.
 const URGENT_COUNT_MAX: usize = 4096;
 
-/// A connection closes if a large message is queued behind more bytes than this.
+/// A connection closes if a large message is queued while more bytes than this are waiting.
 const BACKLOG_SIZE_MAX: usize = MESSAGE_SIZE_MAX + (256 << 20);
 
-/// Frame kinds: a whole message, part of a message, its last part, and a sign of life.
+/// Frame kinds: a whole message, part of a message, its last part, and a keep-alive.
 pub(super) const WHOLE: u8 = 0;
 const PART: u8 = 1;
 const LAST_PART: u8 = 2;

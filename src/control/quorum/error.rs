@@ -97,7 +97,7 @@ pub enum FileError {
     InvalidVoters { path: PathBuf },
 }
 
-/// What a quorum file and the node that opens it must agree on.
+/// The identity that a quorum file and the node that opens it must agree on.
 #[derive(PartialEq, Eq, Debug)]
 pub struct NodeIdentity {
     pub(super) node_id: NodeId,

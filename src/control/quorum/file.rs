@@ -174,7 +174,7 @@ fn parse(contents: &Bytes, options: &QuorumOptions) -> Result<(u64, Store), File
     Ok((owner.raft_id, store))
 }
 
-/// What a valid quorum file contains.
+/// A summary of a valid quorum file.
 pub struct FileSummary {
     pub cluster_id: String,
     pub node_id: NodeId,

@@ -71,7 +71,7 @@ pub struct KafkaClient {
     pub halves: (Reader, Writer, Closer),
 }
 
-/// What a node knows about the wall clocks of the voters.
+/// A node's readings of the wall clocks of the voters.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VoterClocks {
     /// The latest reading of each other voter. It is `None` for a voter that has not been reached,

@@ -204,7 +204,7 @@ impl Node {
                 .insert(target.address.clone(), reason.to_string());
         }
         if self.leader_target().as_ref() == Some(&target) {
-            // Reconnecting tells whether the leader's process has ended.
+            // Reconnecting shows whether the leader's process has ended.
             self.reactor.sleep(RECONNECT_INTERVAL).await;
             self.channel(&target);
         }

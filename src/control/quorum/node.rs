@@ -21,7 +21,7 @@ use super::wire::Hello;
 /// The shortest time between two warnings about peers.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What the driver has published after applying entries.
+/// The state that the driver has published after applying entries.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Status {
     pub(super) active_term: Option<u64>,

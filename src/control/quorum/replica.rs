@@ -65,7 +65,7 @@ struct Held {
     messages: Vec<Message>,
 }
 
-/// What the driver must do for a `Ready`, in this order.
+/// The driver's work for a `Ready`, in this order.
 pub(super) struct Work {
     pub(super) messages: Vec<Message>,
     pub(super) snapshot: Option<Snapshot>,
@@ -177,7 +177,7 @@ impl Replica {
         is_active.then(|| self.term())
     }
 
-    /// Asserts what must hold between any two steps.
+    /// Asserts the invariants that hold between any two steps.
     pub(super) fn check_invariants(&self) {
         let (raft, store) = (&self.raw.raft, self.raw.store());
         let log = &raft.raft_log;
@@ -342,7 +342,7 @@ impl Replica {
             store.hard_state = hard_state.clone();
         }
         self.writes.wanted += u64::from(self.keeps_log && ready.must_sync());
-        // A heartbeat response promises nothing. Sending it at once keeps the leader in office
+        // A heartbeat response guarantees nothing. Sending it at once keeps the leader in office
         // during a slow flush.
         let (at_once, messages): (Vec<_>, Vec<_>) = ready
             .take_persisted_messages()

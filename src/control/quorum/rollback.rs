@@ -32,7 +32,7 @@ const PREFERENCE_TIMEOUTS: u32 = 5;
 /// The term and index of a log's last entry. The greater log is the more complete one.
 pub(super) type LogEnd = (u64, u64);
 
-/// What restricts a voter's part in elections beyond Raft's rules.
+/// The state that restricts a voter's part in elections beyond Raft's rules.
 #[derive(Default)]
 pub(super) struct Rollback {
     /// The most complete log of the other voters, from the start until a leader is known.

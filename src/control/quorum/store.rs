@@ -6,7 +6,8 @@ use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use ringlog_runtime::io::WRITE_UNIT;
 
-/// What an entry counts towards the next snapshot. It includes the padding of a frame in the file.
+/// Returns an entry's weight towards the next snapshot. It includes the padding of a frame in the
+/// file.
 pub(super) fn weight(entry: &Entry) -> u64 {
     (entry.data.len() + entry.context.len() + WRITE_UNIT) as u64
 }

@@ -9,7 +9,7 @@ use ringlog_settings::config::BalanceSettings;
 use super::report::LoadReport;
 use crate::controller::BrokerHealth;
 
-/// What a plan assumes. Any change discards the moves that have not started.
+/// A plan's assumptions. Any change discards the moves that have not started.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in crate::controller) struct Conditions {
     pub(in crate::controller) settings: BalanceSettings,

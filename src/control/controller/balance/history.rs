@@ -1,5 +1,4 @@
-//! What the balancer remembers between rounds: average rates, and how long the load has been
-//! uneven.
+//! The balancer's state between rounds: average rates, and how long the load has been uneven.
 //!
 //! Load is evened out in *episodes*. One begins when a broker has been on the same side of the
 //! tolerance for a whole window, and ends when the plan is empty. Each episode doubles the window.

@@ -1,4 +1,4 @@
-//! What a broker reports about its disks and replicas. Replicas are JSON arrays, to keep it small.
+//! A broker's report on its disks and replicas. Replicas are JSON arrays, to keep it small.
 
 use ringlog_base::types::{DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Decides which of a plan's moves start now, and says why the others wait.
+//! Decides which of a plan's moves start now, and explains why the others wait.
 
 use std::collections::BTreeMap;
 
@@ -225,7 +225,7 @@ impl Round {
         must_wait.then(|| "other moves go first".to_owned())
     }
 
-    /// Frees the slots that a move needs, or says why it must wait for them.
+    /// Frees the slots that a move needs, or returns why it must wait for them.
     fn claim_slots(
         &mut self,
         start: &Start,
@@ -250,7 +250,7 @@ impl Round {
         (count + 1).saturating_sub(self.planner.settings.move_count_max)
     }
 
-    /// Says why a broker cannot take part in another copy.
+    /// Returns why a broker cannot take part in another copy.
     pub(super) fn overload(&self, id: NodeId) -> Option<String> {
         (self.missing_slots(id) > 0).then(|| format!("broker {id} is busy with other moves"))
     }

@@ -27,7 +27,7 @@ const RELAPSE_TIME: Duration = Duration::from_secs(3600);
 /// Soft state, by broker. A new controller starts each probation again.
 #[derive(Debug, Default)]
 pub(super) struct Probations {
-    /// Since when nobody has found a degraded broker slow.
+    /// Since when a degraded broker has not been reported as slow.
     well_since: BTreeMap<NodeId, Monotonic>,
     /// Since when a degraded broker has led partitions that can do without it.
     leading_since: BTreeMap<NodeId, Monotonic>,

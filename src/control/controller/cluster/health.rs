@@ -11,7 +11,7 @@ use super::partition_change::PartitionChange;
 use super::request::BrokerHealth;
 use crate::controller::Controller;
 
-/// One follower alone cannot tell whether it or its leader is cut off.
+/// One follower alone cannot tell whether it or its leader is disconnected.
 const CUT_OFF_FOLLOWERS_MIN: usize = 2;
 
 impl Controller {

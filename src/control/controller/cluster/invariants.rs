@@ -63,8 +63,8 @@ impl Controller {
         }
     }
 
-    /// Asserts what must hold after an entry has changed the metadata from `before`. It includes
-    /// `ValidControllerIsrAndElr` of the specification of KIP-966.
+    /// Asserts the invariants that hold after an entry has changed the metadata from `before`. It
+    /// includes `ValidControllerIsrAndElr` of the specification of KIP-966.
     #[doc(hidden)]
     pub fn check_invariants(&self, before: &MetadataImage) {
         let image = &self.image;

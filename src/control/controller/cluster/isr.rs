@@ -1,4 +1,5 @@
-//! What brokers report about their replicas: ISR proposals, faults and moves between directories.
+//! Handles the brokers' reports on their replicas: ISR proposals, faults and moves between
+//! directories.
 
 use ringlog_base::types::{DirectoryId, NodeId, TopicIdPartition};
 use ringlog_machines::metadata::PartitionImage;

@@ -138,8 +138,8 @@ pub struct Heartbeat {
     pub load: Option<Box<LoadReport>>,
 }
 
-/// What keeps a running broker from replicating. The default stands for a release that reports
-/// nothing.
+/// The faults that keep a running broker from replicating. The default stands for a release that
+/// reports nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokerHealth {
@@ -225,7 +225,7 @@ pub struct LogEndReport {
     pub evidence: LogEvidence,
 }
 
-/// What a replica knows about its log. The default stands for a release that reports nothing.
+/// A replica's evidence about its log. The default stands for a release that reports nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LogEvidence {

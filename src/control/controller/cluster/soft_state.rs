@@ -1,4 +1,4 @@
-//! What the active controller knows but does not replicate: sessions and log end reports.
+//! The active controller's unreplicated state: sessions and log end reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

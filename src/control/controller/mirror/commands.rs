@@ -22,7 +22,7 @@ const SPEC_SIZE_MAX: usize = 64 << 10;
 
 pub(super) type Decided = Result<Vec<AnyRecord>, MirrorRejection>;
 
-/// Checks what depends on neither cluster. `stored` has the options that `spec` replaces.
+/// Runs the checks that depend on neither cluster. `stored` has the options that `spec` replaces.
 pub fn check_mirror_spec(
     name: &str,
     spec: &MirrorSpec,

@@ -30,7 +30,7 @@ const COPY_TRAFFIC_SHARE: f64 = 0.25;
 /// The gain that a pass demands, relative to the pass before.
 const GAIN_DECAY: f64 = 0.6;
 
-/// The passes of each kind at the least gain. One move can make room for another.
+/// The passes of each kind at the least gain. One move can free capacity for another.
 const FINAL_PASS_COUNT: usize = 2;
 
 /// A broker beyond the tolerance, which the plan brings closer to the mean.

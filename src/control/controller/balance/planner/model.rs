@@ -46,7 +46,7 @@ impl Broker {
     }
 }
 
-/// What a broker has of one topic.
+/// A broker's replica and leader counts for one topic.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Share {
     pub(super) replica_count: i32,
@@ -183,7 +183,7 @@ impl Planner {
         }
     }
 
-    /// Returns what a broker has of a partition's topic.
+    /// Returns a broker's share of a partition's topic.
     pub(super) fn share(&self, index: usize, broker: usize) -> Share {
         self.shares[self.partitions[index].topic]
             .get(&broker)

@@ -164,7 +164,7 @@ impl Planner {
             .unwrap_or(usize::MAX)
     }
 
-    /// Says why a partition's leaving replicas have no destination.
+    /// Returns why a partition's leaving replicas have no destination.
     fn shortage(&self, index: usize, reason: MoveReason) -> &'static str {
         let candidates = || (0..self.brokers.len()).filter(|it| self.is_candidate(index, *it));
         let connected = || candidates().filter(|it| self.is_connected(index, *it));
