@@ -40,7 +40,7 @@ struct Counts {
     older: Option<HistogramSnapshot>,
     /// Values in `recent`; no bucket can hold more, so none saturates below `recent_max`.
     recent_count: u32,
-    /// Of the values in `recent` as they came, not of their buckets.
+    /// The exact sum of the values in `recent`, not of their buckets.
     recent_sum: u64,
 }
 

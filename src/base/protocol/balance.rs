@@ -78,7 +78,7 @@ pub struct BrokerLoadView {
     pub size_bytes: Option<u64>,
     /// The average of the bytes in and out, including replication.
     pub bytes_per_second: Option<u64>,
-    /// Of its fullest disk.
+    /// The usage of its fullest disk.
     pub disk_percent: Option<u64>,
 }
 

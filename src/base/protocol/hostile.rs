@@ -57,9 +57,9 @@ pub struct Fill {
 pub enum LengthKind {
     Int16,
     Int32,
-    /// Of a string, bytes or array: one more than the length.
+    /// For a string, bytes or array: one more than the length.
     Compact,
-    /// Of a tagged section or a tagged field: the number itself.
+    /// For a tagged section or a tagged field: the number itself.
     Varint,
 }
 

@@ -29,8 +29,8 @@ pub struct MirrorSpec {
     pub rate_limit: Option<u64>,
     /// The pause between two reads of the source's topics and groups. `None` is 2 s.
     pub sync_interval_ms: Option<u64>,
-    /// Of the topics that the mirror creates. `None` is the source's, up to the number of brokers
-    /// and at least `default.replication.factor`.
+    /// The replication factor of the topics that the mirror creates. `None` is the source's, up to
+    /// the number of brokers and at least `default.replication.factor`.
     pub replication_factor: Option<i16>,
     /// Topic settings that replace or add to the source's, except for `cleanup.policy` and
     /// `delete.retention.ms`.
@@ -106,7 +106,7 @@ pub struct MirrorPartitionView {
     pub state: String,
     /// Why it is `retrying` or `stopped`.
     pub reason: Option<String>,
-    /// What to do about a stop.
+    /// The remedy for a stop.
     pub remedy: Option<String>,
     /// The high watermark here.
     pub end_offset: Option<Offset>,
@@ -213,7 +213,7 @@ pub struct MirroredCommit {
     pub wants_partitions: bool,
 }
 
-/// What a [`MirroredCommit`] has left unchanged.
+/// The offsets that a [`MirroredCommit`] has left unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum CommitReport {
@@ -245,7 +245,7 @@ pub struct MirroredOffset {
     pub metadata: String,
 }
 
-/// What a cluster copies from another, which must not copy it back.
+/// The topics that a cluster copies from another, which must not copy them back.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorOrigin {
     pub cluster_id: String,

@@ -11,7 +11,7 @@ use super::Monotonic;
 #[derive(Debug)]
 pub struct RecentBytes {
     pub horizon: Duration,
-    /// Of the half horizon before `period_start`, and since then.
+    /// The bytes of the half horizon before `period_start`, and since then.
     sizes: [usize; 2],
     period_start: Monotonic,
 }

@@ -161,7 +161,7 @@ fn defaults_come_from_the_broker() {
 
 type Change = fn(NewTopic) -> NewTopic;
 
-/// Each topic, changed so, is refused with this code and message, and leaves no trace.
+/// Each topic, changed so, is rejected with this code and message, and leaves no trace.
 fn check_refusals(cases: &[(&str, Change, KafkaErrorCode, &str)]) {
     let mut driven = Driven::new();
     driven.created("there_is");
@@ -545,7 +545,7 @@ fn a_bad_deletion_is_refused_with_kafkas_code() {
         assert!(results[0].message.is_some());
     }
     assert!(driven.exists("a"));
-    // The same topic by name and by id: it stays, and one answer says so.
+    // The same topic by name and by id: it stays, and one result reports that.
     for references in [vec![by_id(a), by_name("a")], vec![by_name("a"), by_id(a)]] {
         let results = driven.delete(references);
         assert_eq!(results.len(), 1);
@@ -557,7 +557,7 @@ fn a_bad_deletion_is_refused_with_kafkas_code() {
         assert_eq!(told, (Some("a"), a, KafkaErrorCode::INVALID_REQUEST));
         assert!(driven.exists("a"));
     }
-    // Named twice by id, the name has an answer of its own.
+    // Named twice by id, the name has its own result.
     let results = driven.delete(vec![by_id(a), by_id(a), by_name("a")]);
     let errors: Vec<_> = results.iter().map(|r| r.error).collect();
     assert_eq!(errors, [KafkaErrorCode::INVALID_REQUEST; 2]);
@@ -632,7 +632,8 @@ fn a_restart_starts_a_new_leader_epoch() {
     assert_eq!(epoch(&driven), 1);
 }
 
-/// What stands beside a metadata log that was restored from an older copy, or is damaged itself.
+/// The recorded epoch may be ahead of a metadata log that was restored from a backup, or be
+/// corrupt.
 #[test]
 fn partitions_are_led_in_later_epochs_than_an_earlier_start_has_noted() {
     let mut driven = Driven::new();
@@ -708,7 +709,7 @@ fn new_partitions_go_where_each_has_most_space_to_itself() {
         places.extend(driven.places(&format!("t{index}")));
     }
     assert_eq!(places, [1, 2, 1, 2, 3, 1, 2]);
-    // What is deleted makes room; a directory that fills up takes no more.
+    // Deleted partitions free capacity. A directory that fills up takes no more.
     for index in [0, 2, 5] {
         driven.delete(vec![TopicReference {
             name: Some(format!("t{index}")),

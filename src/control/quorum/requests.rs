@@ -23,7 +23,7 @@ const OBSERVER_COUNT_MAX: usize = 4096;
 /// The longest time for which the leader holds a fetch.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// What the leader last heard from a voter or observer.
+/// The leader's last contact with a voter or observer.
 pub(super) struct Contact {
     pub(super) directory_id: DirectoryId,
     pub(super) address: Option<Address>,

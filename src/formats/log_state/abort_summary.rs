@@ -12,7 +12,7 @@ use super::AbortedTransaction;
 pub struct AbortSummary {
     pub base_offset: Offset,
     pub count: u32,
-    /// Of the encoded entries.
+    /// The checksum of the encoded entries.
     pub crc: u32,
     /// The lowest first offset, which may be in an earlier segment.
     pub first_offset: Offset,

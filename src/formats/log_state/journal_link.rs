@@ -1,4 +1,4 @@
-//! What a log and a journal record about each other, so that recovery notices when an operator has
+//! The links between a log and its journal, which ensure that recovery notices when an operator has
 //! separated them (rule 15).
 
 use std::collections::BTreeSet;

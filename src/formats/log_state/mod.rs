@@ -8,8 +8,7 @@
 //! | `<offset>.index`, `<offset>.timeindex` | [`OffsetIndexEntry`], [`TimeIndexEntry`] |
 //! | `<offset>.txnindex` | [`AbortedTransaction`] |
 //! | `leader-epoch-checkpoint` | [`LeaderEpochCache::encode`], [`LeaderEpochCache::decode`] |
-//! | `recovery-point-offset-checkpoint` and similar files | [`encode_offsets`], [`decode_offsets`]
-//! |
+//! | `recovery-point-offset-checkpoint` and similar | [`encode_offsets`], [`decode_offsets`] |
 //! | `partition.metadata` | [`encode_partition_metadata`], [`decode_partition_metadata`] |
 //! | `meta.properties` | [`MetaProperties`], [`format_version`] |
 //! | `ringlog-checkpoint` | [`RecoveryCheckpoint`] |

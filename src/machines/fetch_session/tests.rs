@@ -53,7 +53,7 @@ fn quiet(high_watermarks: &[i64]) -> impl Iterator<Item = PartitionAnswer> {
     all.into_iter()
 }
 
-/// A new session of one topic with these partitions, each told high watermark 0.
+/// A new session of one topic with these partitions, each having received high watermark 0.
 fn open(cache: &mut SessionCache, now: Monotonic, version: i16, partitions: &[(i32, i64)]) -> i32 {
     let topics = vec![named(version, 1, partitions)];
     let mut full = request(0, 0, topics);
@@ -141,7 +141,7 @@ fn only_what_the_client_does_not_know_is_answered() {
     ];
     let selected = fetch.finish_all(answers.into_iter()).unwrap();
     assert_eq!(selected, [true, true, true, true, false]);
-    // The one with records comes last now; an error that went away is told.
+    // The one with records comes last now; the end of an error is reported.
     let mut next = request(id, 2, Vec::new());
     let fetch = incremental(&mut cache, BY_ID, &mut next);
     let order: Vec<i32> = partitions(&next).iter().map(|one| one.0).collect();
@@ -158,7 +158,7 @@ fn only_what_the_client_does_not_know_is_answered() {
     ];
     let selected = fetch.finish_all(answers.into_iter()).unwrap();
     assert_eq!(selected, [false, false, true, false, false]);
-    // A log that parts from ours is told each time.
+    // A diverging log is reported each time.
     for epoch in [3, 4] {
         let mut next = request(id, epoch, Vec::new());
         let fetch = incremental(&mut cache, BY_ID, &mut next);
@@ -207,7 +207,7 @@ fn epochs_ids_and_ways_of_naming_must_be_right() {
             "{id} {epoch}"
         );
     }
-    // None of that moved the session on; what is right does, once.
+    // None of those advanced the epoch. A valid request does, once.
     assert_eq!(begin(&mut cache, BY_ID, id, 1), Ok(()));
     let again = begin(&mut cache, BY_ID, id, 1);
     assert_eq!(again, Err(KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH));
@@ -272,9 +272,9 @@ fn a_full_cache_lets_the_stale_and_the_smaller_old_ones_go() {
     let mut cache = cache(2);
     let first = open(&mut cache, at(0), BY_ID, &[(0, 0)]);
     let second = open(&mut cache, at(0), BY_ID, two);
-    // Both are new: nobody goes, however large the next one is.
+    // Both are new: neither is evicted, however large the next one is.
     assert_eq!(open(&mut cache, at(1), BY_ID, &[(0, 0), (1, 0), (2, 0)]), 0);
-    // Both are old and in use: the smaller one goes for a larger one only.
+    // Both are old and in use: the smaller one is evicted only for a larger one.
     for id in [first, second] {
         let used = cache.begin_all(at(old), BY_ID, &mut request(id, 1, Vec::new()));
         assert!(matches!(used, Ok(FetchContext::Incremental(_))));
@@ -284,7 +284,7 @@ fn a_full_cache_lets_the_stale_and_the_smaller_old_ones_go() {
     let third = open(&mut cache, at(old), BY_ID, two);
     assert!(third > 0);
     assert!(cache.lacks(&request(first, 2, Vec::new())));
-    // Unused for long: the one unused longest goes, also for a smaller one.
+    // After a long idle time, the least recently used is evicted, even for a smaller one.
     let later = at(2 * old + 1);
     let used = cache.begin_all(later, BY_ID, &mut request(second, 2, Vec::new()));
     assert!(used.is_ok());

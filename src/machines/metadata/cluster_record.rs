@@ -64,7 +64,7 @@ pub enum BrokerState {
     ShuttingDown = 2,
 }
 
-/// What a cluster records about a broker in addition to its [`RegisterBroker`].
+/// A broker's state in a cluster, in addition to its [`RegisterBroker`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerStatus {
     pub state: BrokerState,

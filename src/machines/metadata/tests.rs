@@ -230,7 +230,7 @@ mod codec {
         assert_eq!(MetadataRecord::decode(&bytes), Ok(record));
     }
 
-    /// What is on a user's disk must be read by every later release.
+    /// Every later release must read the bytes on a user's disk.
     #[test]
     fn the_bytes_are_these() {
         let zeros = [0u8; 16];
@@ -366,7 +366,7 @@ mod image {
         // The name is free for another topic, which inherits nothing.
         after.apply(&topic(2, "a"), &mut delta).expect("creates");
         assert!(after.config(&resource).is_none());
-        // Who holds the old image sees no change.
+        // The old image is unchanged.
         assert_eq!(image.topic_by_name("a").expect("still").topic_id, id(1));
     }
 
@@ -530,7 +530,7 @@ mod image {
         }
     }
 
-    /// What differs between two images, found by comparing them.
+    /// Checks a delta against a comparison of the two images.
     fn check_delta(before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelta) {
         let ids = |image: &MetadataImage| -> BTreeMap<TopicId, Arc<TopicImage>> {
             image.topics().map(|t| (t.topic_id, t.clone())).collect()

@@ -9,7 +9,7 @@ use ringlog_base::types::{NodeId, Offset};
 
 use super::isr::FollowerProgress;
 
-/// A follower outside the ISR lags if it has been a period behind at this many checks in a row.
+/// A follower outside the ISR lags if it has trailed by a period at this many checks in a row.
 const LAGGING_CHECK_COUNT: u8 = 4;
 
 /// A commit that has waited for at least one period. The leader compares itself with these two.
@@ -21,7 +21,7 @@ pub struct Delay {
     pub first: NodeId,
 }
 
-/// What a leader saw at its previous check.
+/// A leader's observations at its previous check.
 #[derive(Debug, Default)]
 pub(super) struct Delays {
     /// The leader, or two of its followers, had stored everything below this offset.

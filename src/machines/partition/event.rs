@@ -7,7 +7,7 @@ use ringlog_settings::config::AckClass;
 /// The driver's ID for a produce request to one partition, unique among the pending ones.
 pub type Ticket = u64;
 
-/// What a producer waits for (`acks`).
+/// The acknowledgement that a producer waits for (`acks`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acks {
     /// 0: no response. The request still completes only with the leader's write or at its deadline,

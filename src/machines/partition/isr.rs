@@ -1,4 +1,4 @@
-//! The replicas of a partition as its leader sees them: their progress, and who is in sync.
+//! The replicas of a partition as its leader sees them: their progress, and the ISR.
 //!
 //! Only the controller changes the ISR. The leader proposes one change at a time and, until the
 //! metadata shows a higher partition epoch, waits for the members of both the old and the new ISR.
@@ -14,7 +14,7 @@ pub const JOIN_TIME_MAX: Duration = Duration::from_secs(1);
 /// A follower that works off a burst may take this many times `replica.lag.time.max.ms` for it.
 const LAG_PERIODS_PER_BACKLOG_MAX: u32 = 8;
 
-/// What the metadata says about a partition's replicas.
+/// A partition's replicas according to the metadata.
 #[derive(Clone, Copy, Debug)]
 pub struct Assignment<'a> {
     pub partition_epoch: i32,

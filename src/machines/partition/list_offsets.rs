@@ -5,7 +5,7 @@ use ringlog_formats::log_state::LogState;
 
 use super::leader::{Isolation, Leader};
 
-/// What a ListOffsets request asks for with its `timestamp` field.
+/// The offset that a ListOffsets request asks for with its `timestamp` field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetSpec {
     /// -1

@@ -1,4 +1,4 @@
-//! Tests of the partition leader: one a rule. `tests/model.rs` drives it through random orders.
+//! Tests of the partition leader: one per rule. `tests/model.rs` drives it through random orders.
 
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
 use ringlog_formats::log_state::{LogState, ProducerBatch};
@@ -99,7 +99,7 @@ impl Driven {
         })
     }
 
-    /// What these events complete: ticket, error, base offset.
+    /// Returns the completions of an event: ticket, error, base offset.
     fn completed(&mut self, event: Event) -> Vec<(Ticket, KafkaErrorCode, i64)> {
         completed(&self.step(event))
     }
@@ -202,7 +202,7 @@ fn a_retry_waits_as_long_as_the_first_try_and_gets_its_offset() {
         driven.completed(written(12, 12)),
         [(2, OK, 10), (3, OK, 10)]
     );
-    // One that comes when all is done is answered at once.
+    // A retry after the commit completes at once.
     let effects = driven.produce(from_producer(0, 2), Acks::All);
     assert_eq!(completed(&effects), [(5, OK, 10)]);
 }
@@ -315,7 +315,7 @@ fn an_epoch_starts_in_the_cache_before_its_first_append() {
         assert_eq!(driven.step(leads(stale)), []);
         assert_eq!(driven.leader.leader_epoch(), 3);
     }
-    // Who waited from before the new epoch still gets the answer.
+    // A waiter from before the new epoch still gets its response.
     assert_eq!(driven.completed(written(5, 5)), [(1, OK, 0)]);
 }
 
@@ -364,7 +364,7 @@ fn a_full_log_takes_nothing_and_is_read_up_to_what_was_acknowledged() {
     driven.produce(batch(1), Acks::All);
     let error = KafkaErrorCode::KAFKA_STORAGE_ERROR;
     assert_eq!(driven.completed(Event::LogFull), [(2, error, -1)]);
-    // What completes beside the write that failed is not shown.
+    // Writes that complete alongside the failed one are not exposed.
     assert_eq!(driven.step(written(2, 2)), []);
     let refused = driven.produce(batch(1), Acks::Leader);
     assert_eq!(completed(&refused), [(3, error, -1)]);
@@ -457,7 +457,7 @@ fn one_timer_serves_all_waiters_and_is_set_anew_for_the_rest() {
     let effects = driven.step_at(Monotonic(70), TIMER);
     assert_eq!(completed(&effects).len(), 2);
     assert!(timer(&effects).is_empty());
-    // What timed out is in the log nevertheless, and nobody is told twice.
+    // A batch that timed out is still in the log, and gets no second response.
     assert_eq!(driven.completed(written(3, 3)), []);
     assert_eq!(driven.leader.high_watermark(), 3);
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringlog_base::types::Monotonic;
 
-/// What to do next for a fetch.
+/// The next action for a fetch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FetchStep<K> {
     /// Watch these again (a watch wakes once), THEN read them, then call [`DelayedFetch::on_read`].

@@ -43,7 +43,7 @@ mod timing_wheel {
         ]
     }
 
-    /// What the wheel must do, by looking at every timer each time.
+    /// A reference for the wheel, which scans every timer each time.
     struct Model {
         wheel: TimingWheel<usize>,
         timers: Vec<(TimerId, Monotonic)>,

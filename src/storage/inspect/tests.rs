@@ -1,4 +1,4 @@
-//! Partitions in memory: sound ones, and each with one thing wrong.
+//! Tests with in-memory partitions: valid ones, and ones with a single fault.
 
 use std::collections::BTreeMap;
 use std::io::{Error, ErrorKind, Result};
@@ -17,7 +17,7 @@ use crate::log::tests::imitations;
 
 const DIRECTORY: &str = "/data/t-0";
 
-/// Bytes that class P may have unflushed here.
+/// Bytes that a power-safe log may have unflushed in these tests.
 const UNFLUSHED_MAX: u64 = 4096;
 
 #[derive(Clone, Default)]
@@ -164,13 +164,13 @@ fn any_byte_that_changes_is_seen() {
             );
         }
     }
-    // Of a time entry: the offset may be any of its batch, as older Kafkas wrote it.
+    // A time entry may have any offset of its batch, as older Kafka releases wrote it.
     for position in [0, 3, 7, 8] {
         let mut files = sound.clone();
         files.file("00000000000000000060.timeindex")[position] ^= 1;
         assert!(files.verify(CLEAN).0.problem_count > 0, "byte {position}");
     }
-    // Its last entry: by what is left the segment would be too old too early.
+    // Without the last time entry, the segment would expire too early.
     let mut files = sound.clone();
     let times = files.file("00000000000000000060.timeindex");
     times.truncate(times.len() - 12);
@@ -277,8 +277,8 @@ fn slots(first: &RecoveryCheckpoint, second: &RecoveryCheckpoint) -> Vec<u8> {
     [slot(first), slot(second)].concat()
 }
 
-/// One of ours, killed: offsets 0 to 9 sealed, 10 to 29 in the active segment, the recovery point
-/// at 16, zeros ahead.
+/// A Ringlog partition after a kill: offsets 0 to 9 sealed, 10 to 29 in the active segment, the
+/// recovery point at 16, zeros ahead.
 fn ours() -> MemoryFiles {
     let mut files = MemoryFiles::default();
     let batches =
@@ -330,7 +330,7 @@ fn what_a_killed_broker_left_is_sound() {
     assert_eq!((summary.batch_count, summary.record_count), (15, 30));
 }
 
-/// Puts the end of an older segment's file behind the active segment's batches, and a mark.
+/// Puts the end of an older segment's file after the active segment's batches, and a mark.
 fn recycle(files: &mut MemoryFiles) {
     let active = files.file(SECOND);
     active.truncate(10 * batch(10).len());
@@ -358,13 +358,13 @@ fn old_batches_in_a_recycled_file_are_no_torn_tail() {
     let texts: Vec<_> = findings.iter().map(|finding| &finding.text[..]).collect();
     let expected = "the rest of this recycled file holds batches from its previous segment";
     assert_eq!(texts, [expected]);
-    // A stop cuts the file.
+    // A clean shutdown would have truncated the file.
     assert!(files.verify(CLEAN).0.problem_count > 0);
-    // Without its mark the file is one whose end is torn.
+    // Without its mark, the file looks like one with a torn tail.
     files.file(SECOND).pop();
     let (_, findings) = files.verify(CRASHED);
     assert!(findings[0].text.starts_with("torn tail"), "{findings:?}");
-    // What is torn before the mark still is.
+    // A torn batch before the mark is still reported.
     recycle(&mut files);
     let position = 10 * batch(10).len() - 2 * batch(10).len() + 200;
     files.file(SECOND)[position] ^= 1;
@@ -394,7 +394,7 @@ fn a_gap_is_legal_below_the_end_of_what_was_taken_over() {
     }
 }
 
-/// Breaks one thing, and what is then said, as a problem or as a note.
+/// A change that breaks one thing, and the expected finding with its severity.
 type Case = (&'static str, fn(&mut MemoryFiles), Severity, &'static str);
 
 const CASES: &[Case] = &[

@@ -35,7 +35,7 @@ pub struct RemoteSegment {
     pub snapshot_size: u32,
 }
 
-/// What a restore creates the topic with.
+/// The properties with which a restore creates the topic.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TopicDescription {
     pub partition_count: u32,
@@ -53,7 +53,7 @@ pub struct Manifest {
     pub epochs: LeaderEpochCache,
     start_offset: Offset,
     segments: Vec<RemoteSegment>,
-    /// Of all segments, in bytes.
+    /// The size of all segments in bytes.
     size: u64,
 }
 

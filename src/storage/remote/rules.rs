@@ -58,7 +58,7 @@ pub(super) fn may_be_foreign(page: &KeyPage, last_terms: &BTreeSet<Term>) -> boo
     !page.is_last || terms.any(|it| !last_terms.contains(&it))
 }
 
-/// What is known so far about the objects of a deleted topic.
+/// The evidence so far about the objects of a deleted topic.
 pub(super) struct DeletedTopic {
     /// A later generation has claimed the partitions.
     pub(super) is_taken_over: bool,

@@ -132,7 +132,8 @@ fn every_truncation_is_an_error() {
         let bytes = compressed(*codec, &payload);
         for size in 1..bytes.len() {
             let back = decompressed(*codec, &bytes[..size], usize::MAX);
-            // Xerial's framing has no end: a cut between its header and a block is an empty stream.
+            // Xerial's framing has no end: a truncation between its header and a block is an empty
+            // stream.
             let is_empty_snappy = *codec == Codec::Snappy && size == 16;
             assert!(back.is_err() || is_empty_snappy, "{codec:?} cut at {size}");
         }

@@ -52,7 +52,7 @@ fn zeros_are_told_from_damage() {
         bytes.resize(size + tail, 0);
         assert_eq!(scan(&bytes), (sizes.len(), size, ScanEnd::Zeros));
     }
-    // A hole in front of a batch.
+    // A hole before a batch.
     bytes.truncate(size);
     bytes[sizes[0]..sizes[0] + sizes[1]].fill(0);
     assert_eq!(scan(&bytes), (1, sizes[0], ScanEnd::Zeros));

@@ -29,7 +29,7 @@ fn validate(records: &[u8], limits: &ProduceLimits) -> Result<ValidatedBatch, Ba
     validate_produce(&records, limits, &mut Decompressor::new())
 }
 
-/// What a client is answered: 0 if the batch is taken.
+/// Returns the client's error code, or 0 if the batch is accepted.
 fn code(records: &[u8], limits: &ProduceLimits) -> i16 {
     match validate(records, limits) {
         Ok(_) => 0,
@@ -118,7 +118,7 @@ fn what_kafkas_own_clients_send_is_taken() {
     }
 }
 
-/// What, a batch, and the code that Kafka answers to it.
+/// A description, a batch, and Kafka's error code for it.
 type Case = (&'static str, Vec<u8>, i16);
 
 fn framing_cases() -> Vec<Case> {
@@ -449,7 +449,7 @@ fn records_that_do_not_add_up_are_refused() {
     for (what, records, count) in bad {
         let bytes = batch_with_records(&records, count);
         assert_eq!(code(&bytes, &limits()), 87, "{what}");
-        // The same records behind each codec.
+        // The same records compressed with each codec.
         for codec in &Codec::ALL[1..] {
             let mut bytes = bytes[..HEADER_SIZE].to_vec();
             crate::batch::Compression::from(*codec).compress(&records, &mut bytes);
@@ -499,7 +499,7 @@ fn every_truncation_is_refused() {
                 validate(&bytes[..size], &limits()).is_err(),
                 "{codec:?} {size}"
             );
-            // Also when length and CRC tell the same lie.
+            // Also when length and CRC both match the truncated batch.
             if size >= HEADER_SIZE {
                 let length = size as i32 - 12;
                 let cut = patched(bytes[..size].to_vec(), 8, length.to_be_bytes());
@@ -518,8 +518,8 @@ proptest! {
         prop_assert!(validate(&bytes, &limits()).is_err());
     }
 
-    /// Whatever is let in can be read by a consumer: as many records as promised, at their
-    /// offsets, none later than the batch says.
+    /// A consumer can read every accepted batch: it has the declared number of records, at their
+    /// offsets, and none is later than the batch's largest timestamp.
     #[test]
     fn what_survives_a_mutation_can_be_read(
         codec in 0u8..5,

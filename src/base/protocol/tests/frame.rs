@@ -1,4 +1,4 @@
-//! Headers and size prefixes, and whole frames through the wrap.
+//! Headers and size prefixes, and whole frames through the wrapper.
 
 use bytes::Bytes;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

@@ -110,8 +110,8 @@ fn fetch_response() -> impl Strategy<Value = FetchResponseParts> {
         })
 }
 
-/// What the crate would be given. Its encoder refuses what a version does not have, ours leaves
-/// it out, so it is left out here.
+/// Returns the equivalent input for the crate. Its encoder rejects fields that a version lacks,
+/// while Ringlog's omits them, so they are omitted here.
 fn crates_fetch_response(parts: &FetchResponseParts, version: i16) -> FetchResponse {
     let partition = |partition: &FetchedPartition| {
         let data = partition
@@ -176,7 +176,7 @@ fn crates_produce_request(parts: &ProduceRequestParts) -> ProduceRequest {
         .with_topic_data(topics.collect())
 }
 
-/// The non-empty pieces of records, by address: each must be in the frame as it was given.
+/// The non-empty buffers of records, by address: each must be in the frame as it was given.
 fn addresses<'a>(pieces: impl Iterator<Item = &'a Bytes>) -> Vec<*const u8> {
     pieces
         .filter(|piece| !piece.is_empty())
@@ -192,8 +192,8 @@ fn holds_all(frame: &[Bytes], records: &[*const u8]) -> bool {
     records.peek().is_none() && frame.iter().all(|piece| !piece.is_empty())
 }
 
-/// The same response with a gap in place of all but the first `kept` pieces of each partition, and
-/// what belongs into the gaps.
+/// The same response with a gap in place of all but the first `kept` buffers of each partition, and
+/// the bytes for the gaps.
 fn with_gaps(parts: &FetchResponseParts, kept: usize) -> (FetchResponseParts, Vec<Bytes>) {
     let mut parts = parts.clone();
     let mut left_out = Vec::new();

@@ -1,4 +1,4 @@
-//! Lengths that lie, and bodies that stop short: for every API, version and direction.
+//! False lengths and truncated bodies, for every API, version and direction.
 
 use bytes::Bytes;
 

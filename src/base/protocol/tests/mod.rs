@@ -1,5 +1,5 @@
-//! Tests of the protocol floor: golden bytes of real Kafka, lies about lengths, and the crate's
-//! encoder as the oracle of our own.
+//! Tests of the protocol layer: golden bytes of real Kafka, false lengths, and the crate's encoder
+//! as the oracle of our own.
 
 mod api;
 mod api_key;

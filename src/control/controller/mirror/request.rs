@@ -26,7 +26,7 @@ pub enum MirrorChange {
         source_cluster_id: String,
         /// The source's topics that match.
         topics: Vec<String>,
-        /// Of the topics that have no copy yet, by the source's topic ID.
+        /// The start offsets of the topics that have no copy yet, by the source's topic ID.
         #[serde(default)]
         start_offsets: Vec<(TopicIdPartition, Offset)>,
     },

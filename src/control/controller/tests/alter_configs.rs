@@ -1,4 +1,4 @@
-//! Changes of settings: what Kafka 4.1.1 answers to the same, and what is recorded.
+//! Changes of settings: Kafka 4.1.1's responses to the same requests, and the resulting records.
 
 use super::*;
 
@@ -71,7 +71,7 @@ impl Driven {
             .collect()
     }
 
-    /// Changes one key; the code of the answer and its message.
+    /// Changes one key, and returns the response's error code and message.
     fn operate(
         &mut self,
         (resource_type, resource): (i8, &str),
@@ -116,7 +116,7 @@ fn keys_of_a_topic_are_set_and_taken_away() {
     assert_eq!(driven.operate(topic, ("retention.ms", DELETE, None)), DONE);
     assert_eq!(driven.of_topic("t", "retention.ms"), None);
     assert!(driven.of_topic("t", "max.message.bytes").is_some());
-    // Kafka takes away what it does not know, too.
+    // Kafka also accepts the deletion of an unknown key.
     assert_eq!(driven.operate(topic, ("nope", DELETE, None)), DONE);
 }
 
@@ -406,7 +406,7 @@ fn what_a_broker_cannot_have_is_refused() {
         }
     }
     assert_eq!(driven.set_of(&ConfigResource::cluster()), []);
-    // One that is not dynamic can be taken away, as in Kafka.
+    // One that is not dynamic can be deleted, as in Kafka.
     assert_eq!(
         driven.operate((BROKER, ""), ("num.partitions", DELETE, None)),
         DONE

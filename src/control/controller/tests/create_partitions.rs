@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// What one topic is to become.
+/// Returns a request to grow one topic.
 fn grown(name: &str, count: i32) -> GrownTopic {
     GrownTopic {
         name: name.to_owned(),
@@ -68,7 +68,7 @@ fn new_partitions_continue_the_numbers_and_leave_the_others_alone() {
     }
 }
 
-/// No start could make the partition, and it could never be taken away.
+/// No startup could create the partition, and it could never be removed.
 #[test]
 fn a_partition_whose_directory_would_have_too_long_a_name_is_refused() {
     let mut driven = Driven::new();

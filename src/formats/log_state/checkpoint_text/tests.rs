@@ -52,7 +52,7 @@ fn meta_properties_of_kafkas_are_understood() {
     assert_eq!(missing.to_string(), "directory.id is missing");
 }
 
-/// Somebody may have corrected the file: then the checksum goes.
+/// An operator who edits the file can remove the checksum.
 #[test]
 fn a_changed_byte_of_meta_properties_is_noticed() {
     let meta = MetaProperties {

@@ -145,14 +145,14 @@ fn at(ms: u64) -> Monotonic {
 fn a_producer_that_was_heard_stays_whatever_its_timestamps_say() {
     let expiration = Duration::from_millis(500);
     let mut state = seven_batches();
-    // Its records are of last year, or the clock on the wall has jumped.
+    // Its records are a year old, or the wall clock has jumped.
     let year_later = 1006 + 365 * 24 * 3_600_000;
     assert_eq!(state.expire(at(0), year_later, expiration), 0);
     assert_eq!(state.expire(at(499), year_later, expiration), 0);
     state.apply(&batch(0, 70, 10), 200, 1007);
     assert_eq!(state.expire(at(600), year_later, expiration), 0);
     assert_eq!(state.expire(at(1099), year_later, expiration), 0);
-    // What is read at a start has been heard of then.
+    // A producer that is loaded at startup counts as active at that time.
     let mut read = ProducerState::decode_snapshot(&state.encode_snapshot()).unwrap();
     assert_eq!(read.expire(at(9000), year_later, expiration), 0);
     assert_eq!(read.expire(at(9499), year_later, expiration), 0);

@@ -65,7 +65,7 @@ fn the_ends_of_the_indexes_come_back_and_may_be_absent() {
     before.time_index_tail = (1..=7).map(entry).collect();
     let slot = before.encode();
     assert_eq!(RecoveryCheckpoint::decode(&slot).unwrap(), before);
-    // As releases wrote it that knew of no ends: the two counts are missing.
+    // As written by releases without index tails: the two counts are missing.
     let mut old = without.clone();
     old.truncate(without.len() - 8);
     let size = (old.len() - HEADER_SIZE) as u32;

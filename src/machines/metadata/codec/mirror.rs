@@ -18,7 +18,7 @@ const SOURCE_BROKERS: u64 = 29;
 const PROMOTED_TOPIC: u64 = 30;
 const SOURCE_COMMIT: u64 = 31;
 
-/// Of a mirror or topic that uses a field of release 0.5.0. The others keep version 0.
+/// The version of a mirror or topic that uses a field of release 0.5.0. The others keep version 0.
 pub(super) const VERSION_WAIVERS: u64 = 1;
 
 pub(super) const FIRST_KIND: u64 = MIRROR;

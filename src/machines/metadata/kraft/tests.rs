@@ -6,7 +6,7 @@ use super::record::{Partition, PartitionChange, Record};
 use super::*;
 use crate::metadata::{AnyRecord, ConfigResource, MetadataDelta, MetadataImage};
 
-/// Of Kafka 4.1.1: see tests/data/README.md.
+/// Written by Kafka 4.1.1: see tests/data/README.md.
 const LOG: &[u8] = include_bytes!(
     "../../../../tests/data/kafka-4.1.1/__cluster_metadata-0/00000000000000000000.log"
 );
@@ -19,7 +19,7 @@ const NODE: i32 = 1;
 const DIRECTORY: DirectoryId = DirectoryId([9; 16]);
 const TOPIC: TopicId = TopicId([7; 16]);
 
-/// A message in the making: the frame, then fields as Kafka writes them.
+/// A message being built: the frame, then fields as Kafka writes them.
 struct Message(Vec<u8>);
 
 impl Message {
@@ -219,7 +219,7 @@ fn kafkas_own_metadata_is_read() {
     let partition = &image.topic_by_name("plain").unwrap().partitions[1];
     assert_eq!((partition.leader, &partition.replicas), (NODE, &vec![NODE]));
     assert_eq!(partition.directories, [DIRECTORY]);
-    // Kafka took the leader away when it stopped: a new epoch.
+    // Kafka removed the leader at shutdown, which started a new epoch.
     assert_eq!((partition.leader_epoch, partition.partition_epoch), (1, 1));
 }
 
@@ -260,7 +260,7 @@ fn who_votes_is_known_behind_a_snapshot() {
     };
     let is_translated = |kraft: &KraftImage| translate(kraft, NODE, DIRECTORY).is_ok();
     let data = batch(0, &records);
-    // Static voters: the snapshot does not have them. What was configured last counts.
+    // Static voters: the snapshot does not have them. The latest configuration applies.
     let log = [
         leader_change_at(3, &[NODE, 2]),
         leader_change_at(5, &[NODE]),
@@ -434,7 +434,7 @@ fn settings_of_topics_and_consumer_groups_are_carried_over_and_no_others() {
         config(2, "orders", "retention.ms", "-1"),
         config(32, "g", "consumer.session.timeout.ms", " 50000"),
         config(4, "", "min.insync.replicas", "1"),
-        // Kafka 4.1 writes a ClearElrRecord when this is set: replicas that may lead, of one.
+        // Kafka 4.1 writes a ClearElrRecord, which resets the eligible leaders, when this is set.
         config(2, "orders", "min.insync.replicas", "1"),
         Message::new(28, 0).string("orders").end(),
     ])
@@ -498,8 +498,8 @@ fn what_is_not_known_is_an_error() {
     assert!(matches!(read, Err(KraftError::Batch(_))), "{read:?}");
 }
 
-/// Cut off anywhere, or with any byte replaced by one of a huge number: an error or a record, in
-/// no more memory than there are bytes.
+/// A record that is truncated anywhere, or has any byte replaced by one of a huge number, decodes
+/// to an error or a record, and uses no more memory than its size.
 #[test]
 fn no_length_is_believed() {
     let records = [

@@ -10,7 +10,7 @@ pub const USER_ENTITY: &str = "user";
 pub const CLIENT_ID_ENTITY: &str = "client-id";
 pub const IP_ENTITY: &str = "ip";
 
-/// What a quota limits. The numbers are stored in the metadata log.
+/// The resource that a quota limits. The numbers are stored in the metadata log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum QuotaKind {
     /// Bytes per second.

@@ -15,7 +15,7 @@ enum Op {
         acks: u8,
         wait: u64,
     },
-    /// Sends a batch again: so many before the producer's last.
+    /// Sends a batch again: the given number before the producer's last.
     Retry {
         producer: u8,
         back: usize,
@@ -26,9 +26,9 @@ enum Op {
     Gap {
         producer: u8,
     },
-    /// So much more is written, and flushed.
+    /// Advances the written and the durable end by these amounts.
     Progress(i64, i64),
-    /// So much time, with a disk that may hang meanwhile.
+    /// Lets time pass, during which the disk may hang.
     Pass(u64, bool),
     Class(bool),
     Resign,
@@ -70,7 +70,7 @@ impl Appended {
     }
 }
 
-/// A request that was not answered yet.
+/// A request that has no response yet.
 #[derive(Clone, Copy, Debug)]
 struct Open {
     acks: Acks,
@@ -122,7 +122,7 @@ impl Model {
         }
     }
 
-    /// Sends an event, and compares what is answered with what the model expects.
+    /// Sends an event, and compares the responses with the model's.
     fn step(&mut self, event: Event, mut expected: Answers) {
         let effects = self.driven.step_at(self.now, event);
         let mut answers = Answers::new();
@@ -137,7 +137,7 @@ impl Model {
                 LeaderEffect::Append { .. } => {}
             }
         }
-        // What the new state of the log satisfies.
+        // The requests that the log's new state completes.
         let satisfied = |open: &Open| match open.acks {
             Acks::None | Acks::Leader => self.progress.written_end >= open.end,
             Acks::All => self.high_watermark >= open.end,
@@ -363,7 +363,7 @@ proptest! {
         for op in ops {
             model.run(op);
         }
-        // In the end everything gets an answer.
+        // In the end every request gets a response.
         model.run(Op::Progress(i64::MAX / 2, i64::MAX / 2));
         model.run(Op::Pass(1000, true));
         prop_assert!(model.open.is_empty());

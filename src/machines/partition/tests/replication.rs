@@ -142,7 +142,7 @@ fn a_proposed_member_counts_until_the_partition_epoch_moves() {
     driven.store(5);
     assert_eq!(driven.check(100), Some(vec![7, 8]));
     assert_eq!(driven.leader.high_watermark(), 5);
-    // The controller refused it.
+    // The controller rejected it.
     driven.assign(0, assignment(1, &[7]));
     assert_eq!(driven.leader.high_watermark(), 10);
 }

@@ -128,7 +128,7 @@ impl Reader {
     }
 }
 
-/// What a read appends to.
+/// A buffer that a read appends to.
 pub(in crate::io) trait ReadTarget: BufMut {
     /// Returns the bytes that fit without an allocation.
     fn spare_size(&self) -> usize;

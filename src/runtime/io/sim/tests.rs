@@ -20,7 +20,7 @@ fn simulation(seed: u64) -> Simulation {
     })
 }
 
-/// A process that uses everything once: mesh, disk, network, timers, chance.
+/// A process that uses everything once: mesh, disk, network, timers, randomness.
 async fn busy_shard(reactor: Reactor, mesh: MeshBuilder<u64>) {
     let mesh = mesh.join(&reactor).await;
     let shard = reactor.shard();

@@ -99,7 +99,7 @@ pub(super) struct World {
     pub(super) failed_durable_writes: u64,
     /// Chooses the sectors of torn units. Without it, units are atomic.
     pub(super) tears: Option<Random>,
-    /// The probability that unflushed data survives a power cut. `None`: each cut draws one.
+    /// The probability that unflushed data survives a power cut. `None`: each power cut draws one.
     pub(super) survival: Option<f64>,
     pub(super) schedule: Random,
     /// Nanoseconds that messages from one shard to another take longer, in every process.

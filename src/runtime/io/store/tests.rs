@@ -1,4 +1,4 @@
-//! What every store must do, and the harness for the tests of the real stores.
+//! The contract of every store, and the harness for the tests of the real stores.
 
 mod directory;
 mod lanes;

@@ -44,7 +44,7 @@ pub(super) struct Outgoing {
     pub(super) size: usize,
 }
 
-/// What to do with the connection once it has processed all records.
+/// The action on the connection once it has processed all records.
 pub(super) enum Action<'a> {
     /// Appends decrypted bytes to the buffer and subtracts them from the limit.
     Receive(&'a mut dyn BufMut, &'a mut usize),

@@ -27,7 +27,7 @@ const QUOTA_PERIOD_MAX: Duration = Duration::from_secs(1);
 
 static STORES: Mutex<Vec<Weak<MappedStore>>> = Mutex::new(Vec::new());
 
-/// What happened to the process between two ticks of the watchdog.
+/// The process's activity between two ticks of the watchdog.
 #[derive(Clone, Debug, Default)]
 pub struct HostTick {
     pub span: Range<Monotonic>,

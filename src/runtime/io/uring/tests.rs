@@ -1,4 +1,4 @@
-//! What only the real machine has: threads, and what is left when they end. The rest is in the
+//! Tests of what only the real backend has: threads, and their cleanup. The rest is in the
 //! conformance suite.
 
 use std::cell::Cell;
@@ -63,7 +63,7 @@ fn results_come_in_the_order_of_the_shards() {
     }
 }
 
-/// What is sent is read from disk before, and has no other bound than this.
+/// Sent data is first read from disk, and only this limit bounds it.
 #[test]
 fn the_kernel_takes_little_for_a_peer_that_reads_nothing() {
     const TAKEN_MAX: u64 = 1 << 20;
@@ -267,7 +267,7 @@ fn what_is_read_at_once_is_bounded_whatever_has_come() {
             let (mut reader, _writer, _closer) = stream.unwrap().split().unwrap();
             let (mut peer, _) = listener.accept().unwrap();
             peer.set_nonblocking(true).unwrap();
-            // As much as the sockets take while nobody reads.
+            // As much as the sockets accept without a reader.
             let mut sent = 0;
             while let Ok(size) = std::io::Write::write(&mut peer, &[7; READ_SIZE_MAX]) {
                 sent += size;
@@ -328,7 +328,8 @@ fn connections_that_go_at_once_take_no_operation_with_them() {
                         reactor.spawn(async move {
                             let mut written = 0;
                             while !is_over.get() || written < 10 {
-                                // Behind the end, so that it waits for a worker of the kernel.
+                                // Beyond the end of the file, so that the write needs a kernel
+                                // worker.
                                 let unit = written * WRITER_COUNT + writer;
                                 let position = unit * WRITE_UNIT as u64;
                                 let buffer = disk.buffer(WRITE_UNIT);

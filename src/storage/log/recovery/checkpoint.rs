@@ -71,7 +71,8 @@ pub(in crate::log) struct CheckpointFile {
     unflushed_bytes_max: Cell<u64>,
     /// See [`RecoveryCheckpoint::gaps_end`]. Checkpoints record it up to the log's end.
     gaps_end: Cell<Offset>,
-    /// What checkpoints record beyond the log's end, for gaps that a follower is about to append.
+    /// The gap limit that checkpoints record beyond the log's end, for gaps that a follower is
+    /// about to append.
     wanted_gaps_end: Cell<Offset>,
     /// The part of `wanted_gaps_end` that both slots have.
     promised_gaps_end: Cell<Offset>,

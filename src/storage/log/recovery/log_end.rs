@@ -34,7 +34,7 @@ impl SegmentEnd<'_> {
     }
 }
 
-/// What follows the last valid batch, unless it is corruption.
+/// The data after the last valid batch, unless it is corruption.
 #[derive(Clone, Copy, Debug)]
 enum Tail {
     /// Nothing that was written.

@@ -26,7 +26,7 @@ use super::written_mark::mark_place;
 /// of a large recycled file is then not read.
 const OLD_SIZE_CONFIRMING: u64 = 16 << 20;
 
-/// What follows a segment's last valid batch.
+/// The result of a search after a segment's last valid batch.
 pub(crate) struct Findings {
     /// Has only the batches that count.
     pub(crate) remainder: Remainder,

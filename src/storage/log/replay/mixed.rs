@@ -21,7 +21,7 @@ use ringlog_runtime::io::SECTOR_SIZE;
 
 const OFFSET_SIZE: u64 = size_of::<Offset>() as u64;
 
-/// What is known about a batch that has a valid CRC and continues its log.
+/// The classification of a batch that has a valid CRC and continues its log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
     /// Nothing suggests that it is mixed.

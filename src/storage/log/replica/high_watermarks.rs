@@ -43,9 +43,9 @@ pub type ReplicationOffsets = BTreeMap<TopicPartition, HighWatermark>;
 pub(in crate::log) struct HighWatermarkFile {
     /// As read at startup, for the logs that have not been opened since.
     found: RefCell<ReplicationOffsets>,
-    /// Of this shard's stopped logs.
+    /// The high watermarks of this shard's stopped logs.
     stopped: RefCell<ReplicationOffsets>,
-    /// What this shard last wrote.
+    /// The high watermarks that this shard last wrote.
     written: RefCell<ReplicationOffsets>,
     has_changed: Arc<AtomicBool>,
 }

@@ -1,4 +1,4 @@
-//! What replicas need: copying, truncating, moving and quarantining a log.
+//! Operations for replicas: copying, truncating, moving and quarantining a log.
 
 mod comparison;
 pub(super) mod cut_search;

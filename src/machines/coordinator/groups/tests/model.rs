@@ -1,4 +1,4 @@
-//! Random requests, valid or not, against what must hold after any of them.
+//! Random requests, valid or not, against the invariants that hold after any of them.
 
 use std::collections::BTreeSet;
 

@@ -14,7 +14,7 @@ use crate::io::{DeviceFlush, Disk, File, IoClass, OpenOptions, Reactor, WRITE_UN
 
 const HERE: MachineId = MachineId::FIRST;
 const UNIT: u64 = WRITE_UNIT as u64;
-/// Enough seeds that whatever a power cut may leave is left in one of them.
+/// Enough seeds to produce every possible outcome of a power cut.
 const SEED_COUNT: u64 = 60;
 
 const CREATE: OpenOptions = OpenOptions {
@@ -41,7 +41,7 @@ async fn write_units(
         .map(|_| ())
 }
 
-/// A file `/d/name` of so many units of 1s, durable with its name.
+/// A file `/d/name` of the given number of units of 1s, durable with its name.
 async fn durable_file(disk: &Disk, name: &str, unit_count: usize) -> File {
     disk.create_dir_all(Path::new("/d")).await.unwrap();
     let path = Path::new("/d").join(name);
@@ -59,7 +59,7 @@ async fn device_flush(disk: &Disk) -> DeviceFlush {
     disk.device_flush(path).await.unwrap()
 }
 
-/// Runs `body` on fresh worlds, cuts the power after it, and returns what `/d/a` held, a byte a
+/// Runs `body` on fresh worlds, cuts the power after it, and returns what `/d/a` held, one byte per
 /// unit, by seed; `None` where its name was lost.
 fn survivors<F: Future<Output = ()> + 'static>(
     body: impl Fn(Reactor) -> F + Copy + 'static,
@@ -133,7 +133,7 @@ fn a_sync_of_a_written_file_covers_only_itself() {
 
 #[test]
 fn new_blocks_need_a_sync_of_their_own_file() {
-    // Appended and device-flushed only: the size, or the block behind it, may be lost.
+    // Appended and device-flushed only: the size, or the new block, may be lost.
     let left = survivors(|reactor| async move {
         let disk = reactor.disk();
         let file = durable_file(&disk, "a", 1).await;
@@ -708,7 +708,7 @@ fn what_is_stuck_takes_long_and_succeeds() {
         let disk = reactor.disk();
         let file = disk.open(Path::new("/a"), CREATE).await.unwrap();
         write(&file, &disk, 0, 1).await.unwrap();
-        // Of a directory it flushes no data.
+        // Syncing a directory flushes no data.
         disk.sync_dir(Path::new("/")).await.unwrap();
         file.sync_data().await.unwrap();
     });

@@ -203,7 +203,7 @@ fn a_closer_ends_the_reader_here_and_there() {
     assert_eq!(ends, (Ok(0), Err(ErrorKind::BrokenPipe)));
 }
 
-/// What a client sees whose server is struck by `strike` while it waits for an answer.
+/// Returns the result of a client's read if `strike` hits its server while it waits for a response.
 fn read_end(seed: u64, strike: impl Fn(&Simulation, ProcessId)) -> Result<usize, ErrorKind> {
     let sim = Simulation::new(SimOptions::with_seed(seed));
     let server = sim.add_machine();
@@ -351,7 +351,7 @@ fn a_half_open_connection_is_found_when_something_is_sent() {
         ..FaultPlan::none()
     });
     sim.power_cut(server);
-    // Nobody can reset what the server's machine has forgotten.
+    // A connection that the server's machine has forgotten cannot be reset.
     sim.reset_connections(client);
     sim.run_until(|sim| !sim.is_running(client));
     assert_eq!(*ends.borrow(), [None, Some(ErrorKind::ConnectionReset)]);
