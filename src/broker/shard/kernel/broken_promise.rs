@@ -1,5 +1,5 @@
-//! Promises of the broker broken on purpose, so that the checkers of its simulation can be seen to
-//! find them.
+//! Deliberate violations of the broker's guarantees, which prove that the simulation's checkers
+//! detect them.
 
 use bytes::Bytes;
 use ringlog_base::batch::BatchHeader;
@@ -11,54 +11,54 @@ use ringlog_storage::log::{BrokenRule, Log};
 use super::core::Core;
 use super::fetch::query::PartitionRead;
 
-/// What a shard does wrong. Handed in by [`crate::shard::ShardPlan::instrumented`] by tests
-/// and the simulator alone: no configuration and no command leads here.
+/// A bug injected into a shard. Only tests and the simulator set one, through
+/// [`crate::shard::ShardPlan::instrumented`]; no setting or command can.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BrokenPromise {
-    /// A start takes back the last batch of each log, which is durable, and says nothing.
+    /// Startup silently removes the last batch of each log, although it is durable.
     LosesTheEnd,
-    /// A batch that is sent again is appended again.
+    /// A retried batch is appended again.
     RepeatsDuplicates,
-    /// A batch that is sent again is told another offset than it has.
+    /// A retried batch is acknowledged with the wrong offset.
     MovesDuplicates,
-    /// A batch is taken although one before it is missing.
+    /// A batch is accepted despite a gap in its producer's sequence.
     AcceptsGaps,
-    /// Acknowledgements name the offset behind the right one, now and then.
+    /// Some acknowledgements have an offset that is one too high.
     MiscountsOffsets,
-    /// Acknowledgements name no offset, now and then.
+    /// Some acknowledgements have no offset.
     NamesNoOffset,
-    /// Batches are refused for nothing, now and then.
+    /// Some valid batches are rejected.
     RefusesAtRandom,
-    /// Latest offsets are told that are behind.
+    /// ListOffsets returns a latest offset that is too low.
     TellsOldEnds,
-    /// Fetches are told a high watermark that is behind, now and then.
+    /// Some fetches return a high watermark that is too low.
     FetchesOldEnds,
-    /// Records whose deletion was acknowledged stay.
+    /// A deletion of records is acknowledged but not applied.
     KeepsDeletedRecords,
-    /// A deletion of a topic is acknowledged and forgotten.
+    /// A topic deletion is acknowledged but not applied.
     KeepsDeletedTopics,
-    /// A change of settings is acknowledged and forgotten.
+    /// A configuration change is acknowledged but not applied.
     ForgetsSettings,
-    /// An id that no topic has is taken for another topic's.
+    /// An unknown topic ID is resolved to another topic.
     ServesUnknownIds,
     /// A fetch of several batches leaves out the first.
     SkipsBatches,
-    /// A fetch of several batches has the first in the place of the second, too.
+    /// A fetch of several batches returns a copy of the first instead of the second.
     RepeatsBatches,
-    /// Bits of a record change on the way.
+    /// Some fetched records have a flipped bit.
     FlipsBits,
-    /// What has to be read from disk is never answered.
+    /// Reads from disk never complete.
     NeverReadsCold,
-    /// The broker takes a deletion of records for a failure of its own.
+    /// The broker treats a deletion of records as a fatal error.
     EndsByItself,
-    /// What recovery has cut is told to nobody.
+    /// Truncation during recovery is not reported.
     HidesCuts,
-    /// What is damaged is told to nobody.
+    /// Corruption is not reported.
     HidesDamage,
 }
 
 impl BrokenPromise {
-    /// All of them.
+    /// All variants.
     pub const ALL: [BrokenPromise; 20] = [
         BrokenPromise::LosesTheEnd,
         BrokenPromise::RepeatsDuplicates,
@@ -83,24 +83,24 @@ impl BrokenPromise {
     ];
 }
 
-/// What a simulated broker does wrong, if anything.
+/// The bugs injected into a simulated broker, if any.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Broken {
     pub rule: Option<BrokenRule>,
     pub promise: Option<BrokenPromise>,
 }
 
-/// What a broken shard makes of a log that it has opened.
+/// Applies the injected bug to a log that has just been opened.
 pub(in crate::shard) async fn at_open(core: &Core, log: &Log) {
     if core.breaks(BrokenPromise::LosesTheEnd) {
         let last_offset = log.state().log_end_offset - 1;
-        // An empty log has nothing to lose, and a directory that fails speaks for itself.
+        // An empty log has nothing to lose, and a failed directory reports its own error.
         drop(log.truncate_to(last_offset).await);
     }
 }
 
-/// What a broken shard answers to a batch at once; otherwise the batch is stepped with what is left
-/// in its summary.
+/// Applies the injected bug to a produced batch. Returns an immediate result, or `None` if the
+/// leader should process the batch with the possibly modified `summary`.
 pub(in crate::shard) fn at_produce(
     core: &Core,
     log: &Log,
@@ -132,7 +132,7 @@ pub(in crate::shard) fn at_produce(
     None
 }
 
-/// What a broken shard makes of an acknowledgement.
+/// Applies the injected bug to an acknowledgement.
 pub(in crate::shard) fn at_acknowledgement(core: &Core, outcome: &mut ProduceResult) {
     if outcome.error.is_error() {
         return;
@@ -145,7 +145,7 @@ pub(in crate::shard) fn at_acknowledgement(core: &Core, outcome: &mut ProduceRes
     }
 }
 
-/// What a broken shard makes of batches that a fetch has read.
+/// Applies the injected bug to the result of a fetch.
 pub(in crate::shard) fn at_fetch(core: &Core, outcome: &mut PartitionRead) {
     if core.breaks_one_in(BrokenPromise::FetchesOldEnds, 2) {
         outcome.high_watermark -= 1;
@@ -172,7 +172,8 @@ pub(in crate::shard) fn at_fetch(core: &Core, outcome: &mut PartitionRead) {
     }
 }
 
-/// `None` if there is no second batch with as many records. No checksum has a batch's offset.
+/// Replaces the second batch with a copy of the first, which stays valid because the checksum does
+/// not cover the base offset. Returns `None` without a second batch of equal record count.
 fn with_first_repeated(batches: &Bytes) -> Option<Bytes> {
     let first = BatchHeader::parse(batches).ok()?;
     let (first_bytes, behind) = batches.split_at_checked(first.size_in_bytes())?;

@@ -18,7 +18,7 @@ use super::metadata::descriptors::sealed_files_total;
 /// A node asks its shards to release a resource at most once in this time.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The floors together get the node's sessions and files divided by these.
+/// The guaranteed minimums add up to the node's sessions and files divided by these.
 const SESSION_FLOORS_DIVISOR: usize = 4;
 const FILE_FLOORS_DIVISOR: usize = 2;
 

@@ -39,20 +39,20 @@ pub(in crate::shard) enum ReplyTo<T> {
 }
 
 impl<T: Send + 'static> ReplyTo<T> {
-    /// Lets code with another reply type answer.
+    /// Adapts this destination to code with another reply type.
     pub(in crate::shard) fn converting<U: 'static>(self, convert: fn(U) -> T) -> ReplyTo<U> {
         ReplyTo::Converted(Box::new(move |core, it| core.answer(self, convert(it))))
     }
 }
 
-/// What a command means for moves of partitions between shards.
+/// How a command affects moves of partitions between shards.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::shard) enum ShardMoves {
-    /// They wait for its end.
+    /// Moves wait until the command ends.
     Wait,
-    /// It can take long, and may miss a partition.
+    /// Moves continue, because the command can take long. It may miss a partition.
     Continue,
-    /// The broker is stopping, so no more begin.
+    /// The broker is stopping, so no more moves begin.
     End,
 }
 
@@ -78,7 +78,7 @@ pub(in crate::shard) struct Peers {
     mesh: Mesh<Message>,
     metrics: ShardMetrics,
     next_call: Cell<u64>,
-    /// The `OneshotSender` of each unanswered call. Bounded by the requests that were admitted.
+    /// The `OneshotSender` of each pending call. Bounded by the requests that were admitted.
     waiting: RefCell<BTreeMap<u64, Box<dyn Any>>>,
     /// Indexed by the receiving shard.
     counts: Vec<MessageCounts>,
@@ -219,7 +219,7 @@ impl Core {
         Some(receiver)
     }
 
-    /// Sends a call behind all earlier messages, even to this shard.
+    /// Sends a call after all earlier messages, even to this shard.
     pub(in crate::shard) fn call_over_mesh<T: 'static>(
         &self,
         to: ShardId,
@@ -273,8 +273,8 @@ impl Core {
         replies
     }
 
-    /// Asks each owner for its items, all at the same time: one answer an item, in their order.
-    /// Asked when this returns. `None` when the broker stops.
+    /// Sends each item to its partition's owner before returning. The future yields one result per
+    /// item, in order, or `None` if the broker stops.
     pub(in crate::shard) fn ask_owners<T: Send + 'static, A: Send + 'static>(
         self: &Rc<Core>,
         items: Vec<T>,

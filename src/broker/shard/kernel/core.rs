@@ -1,4 +1,4 @@
-//! One shard: what it owns, and its handle.
+//! The state of one shard, and its handle.
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -162,7 +162,7 @@ impl Core {
         self.inter_broker.get_or_init(|| security);
     }
 
-    /// In a simulation: asserts what holds whenever no task of the kernel is in a step.
+    /// In a simulation, asserts the invariants that hold between the steps of the kernel's tasks.
     pub(super) fn check_invariants(&self) {
         if self.reactor.is_simulated() {
             self.replicas.check_invariants(self);
@@ -180,17 +180,18 @@ impl Core {
         self.owners.borrow().owner(partition)
     }
 
-    /// Whether a simulation has this promise broken.
+    /// Returns whether the simulation has injected this bug.
     pub(in crate::shard) fn breaks(&self, promise: BrokenPromise) -> bool {
         self.broken.promise == Some(promise)
     }
 
-    /// The same, for one time in so many.
+    /// Like `breaks`, but returns `true` only once in `count` calls on average.
     pub(in crate::shard) fn breaks_one_in(&self, promise: BrokenPromise, count: u64) -> bool {
         self.breaks(promise) && self.reactor.random().is_multiple_of(count)
     }
 
-    /// A read has failed, which the caller logs: a simulation compares damage with what it did.
+    /// Reports a corrupt read to the simulation, which compares it with the corruption that it
+    /// injected. The caller logs the error.
     pub(in crate::shard) fn report_unreadable(&self, error: &LogError) {
         if let LogError::Corrupt { path, position, .. } = error
             && !self.breaks(BrokenPromise::HidesDamage)

@@ -1,13 +1,12 @@
-//! The log directories of the broker as one shard has them: which there are, which of them work,
-//! and what happens when one fails.
+//! A shard's view of the broker's log directories, their state and the handling of their failures.
 //!
-//! Shard 0 decides at the start which can be used, and gives all shards the same plan; each opens
-//! them for itself. What fails later is in each one's [`DirectoryFault`], which is one place in
-//! memory for all shards.
+//! At startup, shard 0 decides which directories are usable and gives all shards the same plan.
+//! Each shard then opens them itself. Later failures are recorded in the directory's
+//! [`DirectoryFault`], which all shards share.
 //!
 //! # Non-obvious
-//! - With several directories the partitions of a failed one are gone, as Kafka's are. The broker
-//!   ends when the first, which has the metadata, fails; so it does with its only one.
+//! - As in Kafka, the partitions of a failed directory go offline. The broker stops if the first
+//!   directory fails, because it holds the metadata log.
 //! - A directory whose free space is down to its reserve rejects records and new partitions, and
 //!   does everything else ([`SpaceBudget`]).
 //! - A directory in which a write was abandoned for lack of space is read-only until a restart.
@@ -34,7 +33,7 @@ use super::core::{Core, Shard};
 use super::error::ShardError;
 use super::replicas::replica::Replica;
 
-/// The place in `log.dirs` of the one with the metadata log.
+/// The index in `log.dirs` of the directory that holds the metadata log.
 pub(in crate::shard) const METADATA_DIRECTORY: usize = 0;
 
 /// Kafka's ID of the metadata topic (`Uuid.METADATA_TOPIC_ID`).
@@ -43,7 +42,8 @@ pub(in crate::shard) const METADATA_TOPIC_ID: TopicId = TopicId(1_u128.to_be_byt
 /// Bytes of zeros that one shard may have ahead of its appenders, in each directory.
 const ZERO_AHEAD_BYTES_MAX: u64 = 256 << 20;
 
-/// How often somebody looks who waits for a directory in which no logs are made or deleted.
+/// The polling interval while waiting for a directory in which no logs are being created or
+/// deleted.
 const LOG_CHANGES_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Disk space of an empty partition after a clean stop: its directory and small files.
@@ -55,7 +55,7 @@ pub(in crate::shard) struct LogChanges {
     under_way: Arc<AtomicUsize>,
 }
 
-/// One of [`LogChanges`], until it is dropped.
+/// Counts as one of the [`LogChanges`] until it is dropped.
 pub(in crate::shard) struct LogChange(LogChanges);
 
 impl LogChanges {
@@ -75,13 +75,13 @@ impl Drop for LogChange {
     }
 }
 
-/// A log directory that is this process's.
+/// A log directory that this process has claimed.
 pub(in crate::shard) struct PreparedDirectory {
     pub(in crate::shard) path: PathBuf,
     /// `None` while it is unformatted, and when it cannot be read.
     pub(in crate::shard) directory_id: Option<DirectoryId>,
     pub(in crate::shard) facts: Option<DiskFacts>,
-    /// Why it cannot be used; never the metadata's.
+    /// Why the directory is unusable. Never set for the metadata directory.
     pub(in crate::shard) refused: Option<String>,
     pub(in crate::shard) was_stopped_cleanly: bool,
 }
@@ -90,7 +90,7 @@ pub(in crate::shard) struct PreparedDirectory {
 #[derive(Clone)]
 pub(in crate::shard) struct DirectoryPlan {
     pub(in crate::shard) path: PathBuf,
-    /// `None`: it could not be read.
+    /// `None` if it could not be read.
     pub(in crate::shard) directory_id: Option<DirectoryId>,
     pub(in crate::shard) fault: DirectoryFault,
     pub(in crate::shard) small_writes: SmallWrites,
@@ -102,7 +102,7 @@ pub(in crate::shard) struct DirectoryPlan {
     log_changes: LogChanges,
     /// One for each log that has yet to open.
     openings: LogChanges,
-    /// Why it could not be used at the start.
+    /// Why the directory was unusable at startup.
     pub(in crate::shard) refused: Option<String>,
 }
 
@@ -130,7 +130,7 @@ impl DirectoryPlan {
 #[derive(Default)]
 pub(in crate::shard) struct Directories {
     plans: Vec<DirectoryPlan>,
-    /// `None`: offline since the start.
+    /// `None` for a directory that has been offline since startup.
     open: Vec<Option<LogDirectory>>,
 }
 
@@ -150,15 +150,15 @@ impl Directories {
     }
 }
 
-/// What an operator sees of a log directory.
+/// The state of a log directory, as reported to operators.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogDirState {
     pub path: PathBuf,
-    /// `None`: it could not be read at the start.
+    /// `None` if it could not be read at startup.
     pub directory_id: Option<DirectoryId>,
-    /// Why, if it is offline.
+    /// The reason, if the directory is offline.
     pub offline: Option<String>,
-    /// Of its file system; 0 when it is offline.
+    /// The free space of its file system, or 0 if the directory is offline.
     pub free_bytes: u64,
     pub total_bytes: u64,
 }
@@ -176,7 +176,8 @@ impl Core {
         u16::try_from(index).ok()
     }
 
-    /// All that were opened, those that have failed since too, each with its place in `log.dirs`.
+    /// Returns all opened directories with their indexes in `log.dirs`, including those that have
+    /// since failed.
     pub(in crate::shard) fn opened_directories(&self) -> Vec<(usize, LogDirectory)> {
         let directories = self.directories.borrow();
         let opened = directories.open.iter().enumerate();
@@ -185,7 +186,7 @@ impl Core {
             .collect()
     }
 
-    /// Those that work, with their ids.
+    /// Returns the online directories with their IDs.
     pub(in crate::shard) fn online_directories(&self) -> Vec<(DirectoryId, LogDirectory)> {
         self.directories_that(DirectoryPlan::is_online)
     }
@@ -201,7 +202,7 @@ impl Core {
             .collect()
     }
 
-    /// Tells all shards that logs are being moved or deleted in a directory, until what this gives
+    /// Signals to all shards that logs are being moved or deleted in a directory, until the result
     /// is dropped.
     pub(in crate::shard) fn begin_log_change(&self, id: DirectoryId) -> Option<LogChange> {
         Some(self.directories.borrow().plan(id)?.log_changes.begin())
@@ -221,7 +222,8 @@ impl Core {
         directories.plans.iter().any(|plan| !plan.is_online())
     }
 
-    /// The one with this place in `log.dirs`, if it was opened; it may have failed since.
+    /// Returns the directory at this index in `log.dirs`, if it was opened. It may have failed
+    /// since.
     pub(in crate::shard) fn directory_at(&self, index: usize) -> Option<LogDirectory> {
         let directories = self.directories.borrow();
         directories.open.get(index).cloned().flatten()
@@ -233,18 +235,18 @@ impl Core {
         first.expect("without the metadata's directory there is no broker")
     }
 
-    /// Whether the broker goes on when this directory fails.
+    /// Returns whether the broker keeps running if this directory fails.
     pub(in crate::shard) fn can_do_without(&self, directory: &LogDirectory) -> bool {
         self.config.log_dirs[METADATA_DIRECTORY] != directory.path()
     }
 
-    /// The directory of an id, if it works.
+    /// Returns the directory with this ID, if it is online.
     pub(in crate::shard) fn log_directory(&self, id: DirectoryId) -> Option<LogDirectory> {
         let opened = self.opened_directory(id);
         opened.filter(|directory| !directory.has_failed())
     }
 
-    /// The directory of an id, if it was opened; it may have failed since.
+    /// Returns the directory with this ID, if it was opened. It may have failed since.
     pub(in crate::shard) fn opened_directory(&self, id: DirectoryId) -> Option<LogDirectory> {
         let directories = self.directories.borrow();
         let mut plans = directories.plans.iter();
@@ -252,8 +254,9 @@ impl Core {
         directories.open[index].clone()
     }
 
-    /// On shard 0, first of all shards: opens what was prepared, and says what all shards are to
-    /// open. A directory that cannot be opened is offline, unless it is the metadata's.
+    /// On shard 0, before the other shards: opens the prepared directories and returns the plans
+    /// for all shards. A directory that fails to open goes offline, unless it holds the metadata
+    /// log.
     pub(in crate::shard) async fn open_prepared(
         self: &Rc<Core>,
         prepared: &[PreparedDirectory],
@@ -338,7 +341,7 @@ impl Core {
                 Ok(open) => open,
                 Err(error) if index == METADATA_DIRECTORY => return Err(storage(error)),
                 Err(error) => {
-                    // Shard 0 could open it: what is wrong came up since.
+                    // Shard 0 could open the directory, so it has failed since then.
                     let error = LogError::Io {
                         path: plan.path.clone(),
                         error: Rc::new(std::io::Error::other(error.to_string())),
@@ -352,7 +355,8 @@ impl Core {
         Ok(())
     }
 
-    /// A flush that failed as one was opened is one of all on its disk, which were open or not.
+    /// Stores the opened directories. A flush that failed while one was being opened affects all
+    /// directories on its disk, including those that were not open yet.
     fn have_directories(&self, directories: Directories) {
         let mut plans = directories.plans.iter();
         let has_failed = plans.any(|plan| plan.fault.has_failed());
@@ -402,7 +406,7 @@ impl Core {
         Ok(directory)
     }
 
-    /// A log directory has failed on this shard: every shard looks.
+    /// Notifies all shards that a log directory has failed.
     fn tell_failed_directory(&self) {
         for shard in self.shard_ids() {
             self.peers
@@ -410,7 +414,7 @@ impl Core {
         }
     }
 
-    /// A log directory has failed on some shard.
+    /// Handles the failure of a log directory, which any shard may have detected.
     pub(in crate::shard) fn notice_failed_directories(&self) {
         for (_, directory) in self.opened_directories() {
             directory.notice_failure();
@@ -428,7 +432,7 @@ impl Core {
         }
     }
 
-    /// Its directory has failed: clients are told so from now on.
+    /// Takes a replica of a failed directory offline, so that clients get an error from now on.
     pub(in crate::shard) fn take_offline(&self, replica: &Replica) {
         self.landmarks.reached(Landmark::PartitionLost);
         let partition = replica.partition();
@@ -441,7 +445,7 @@ impl Core {
         self.report_fault(partition, ReplicaFault::MayLackTail);
     }
 
-    /// Why the broker cannot go on with what is left of its directories.
+    /// Returns an error if the broker cannot continue with its remaining directories.
     fn end_of_directories(&self) -> Option<ShardError> {
         let directories = self.directories.borrow();
         let metadata = directories.plans.get(METADATA_DIRECTORY)?;
@@ -475,7 +479,8 @@ impl Core {
         }
     }
 
-    /// What the controller chooses from for a new partition; none when no directory can be used.
+    /// Returns the directories from which the controller chooses one for a new partition. The
+    /// result is empty if none is usable.
     pub(in crate::shard) async fn directory_spaces(
         &self,
         excluded: &[DirectoryId],
@@ -490,7 +495,7 @@ impl Core {
                         directory_id,
                         free_bytes: space.free_bytes,
                     }),
-                    // What is open in it could be written for ever.
+                    // The directory is gone, but writes to its open files would keep succeeding.
                     Err(error) if error.is_not_found() => {
                         directory.fail(&error);
                         has_lost_one = true;
@@ -502,7 +507,7 @@ impl Core {
                     }
                 }
             }
-            // Another one may work, and only not have been free.
+            // Retry if a directory has failed: another one may be healthy but was busy.
             if !spaces.is_empty() || !has_lost_one {
                 return spaces;
             }
@@ -520,7 +525,7 @@ impl Core {
         fitting.sum::<u64>().saturating_sub(unopened_count as u64)
     }
 
-    /// Waits until all failed flushes are noted on disk: before the process ends.
+    /// Waits until all flush failures are recorded on disk. Called before the process exits.
     pub(in crate::shard) async fn failures_noted(&self) {
         for (_, directory) in self.opened_directories() {
             directory.failure_noted().await;
@@ -546,7 +551,7 @@ impl Shard {
         cordoned == image.cordoned_directories(node_id)
     }
 
-    /// The log directories as they are now, in the order of `log.dirs`.
+    /// Returns the current state of the log directories, in the order of `log.dirs`.
     pub async fn log_dirs(&self) -> Vec<LogDirState> {
         let plans = self.core.directories.borrow().plans.clone();
         let mut states = Vec::with_capacity(plans.len());
@@ -594,8 +599,8 @@ impl Shard {
         !directories.plans.iter().all(|plan| plan.can_be_read())
     }
 
-    /// Whether this node has a partition in a directory that is offline. With one directory never:
-    /// the broker ends with it.
+    /// Returns whether this node's replica of a partition is in an offline directory. Always
+    /// `false` with a single directory, whose failure stops the broker.
     pub fn has_lost(&self, partition: &PartitionImage) -> bool {
         let core = &self.core;
         let own = partition.directory_of(core.config.node_id);

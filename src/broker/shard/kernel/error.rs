@@ -1,8 +1,9 @@
-//! Why a shard cannot start or go on.
+//! Errors that keep a shard from starting or running.
 
 use std::path::Path;
 
-/// One sentence that says what is wrong and what to do. `Send`: shard 0 reports for all.
+/// A fatal error, whose message states the problem and the remedy. It is `Send` because shard 0
+/// reports the errors of all shards.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ShardError {
     #[error(
@@ -18,7 +19,7 @@ pub enum ShardError {
     /// A partition's log cannot be opened.
     #[error("partition {partition}: {reason}")]
     Partition { partition: String, reason: String },
-    /// More partitions than the process may open.
+    /// The partitions need more open files than the process's limit allows.
     #[error(
         "{partition_count} partitions need more open files than RLIMIT_NOFILE ({limit}) allows; \
          raise it to at least {wanted} with `ulimit -n {wanted}`, LimitNOFILE= in the systemd \
@@ -29,7 +30,7 @@ pub enum ShardError {
         limit: u64,
         wanted: u64,
     },
-    /// The metadata log says what cannot be.
+    /// The metadata log is inconsistent.
     #[error("metadata log: {0}")]
     Metadata(String),
     /// A write or flush failed while the broker ran.
@@ -52,7 +53,7 @@ impl ShardError {
         ShardError::cluster(INTERRUPTED.to_owned())
     }
 
-    /// Returns whether startup ended only because the node was told to stop.
+    /// Returns whether startup ended only because a shutdown was requested.
     #[doc(hidden)]
     pub fn is_interrupted(&self) -> bool {
         *self == ShardError::interrupted()

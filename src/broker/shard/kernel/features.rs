@@ -1,7 +1,7 @@
 //! How the kernel keeps and informs features without naming them.
 //!
-//! A feature's state on a shard is one value that implements [`Feature`]. It hears of events in the
-//! order in which the features were assembled. Where the kernel needs an answer from exactly one
+//! A feature's state on a shard is one value that implements [`Feature`]. Features receive events
+//! in the order in which they were assembled. Where the kernel needs a result from exactly one
 //! feature, it uses a [seam](super::seams) instead.
 
 use std::any::{Any, TypeId};

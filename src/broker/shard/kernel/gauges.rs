@@ -1,4 +1,4 @@
-//! Gauges that are looked up when somebody asks, rather than kept up at each change.
+//! Gauges that are computed on demand instead of being updated at each change.
 
 use std::rc::Rc;
 
@@ -6,18 +6,18 @@ use ringlog_base::metrics::{ShardCounter, ShardGauge, ShardMetrics};
 
 use super::core::{Core, Shard};
 
-/// Sets gauges of what the shard's server part owns.
+/// Sets the gauges that belong to the shard's server part.
 pub(in crate::shard) type Probe = Rc<dyn Fn(&ShardMetrics)>;
 
 impl Shard {
-    /// Registers who sets the gauges of the server part before each snapshot.
+    /// Registers the callback that sets the server part's gauges before each snapshot.
     pub fn on_snapshot(&self, probe: Probe) {
         *self.core.probe.borrow_mut() = Some(probe);
     }
 }
 
 impl Core {
-    /// Makes the gauges those of now.
+    /// Updates the gauges to their current values.
     pub(in crate::shard) fn set_gauges(&self) {
         let mut log_size = 0;
         let mut preallocated = 0;

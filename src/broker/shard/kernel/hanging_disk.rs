@@ -1,5 +1,5 @@
-//! A disk that hangs says nothing: whoever has other things to do as well waits for it only while
-//! it goes on.
+//! Detects hung disks, which report no error. A task that has other work waits for a disk only
+//! while the disk makes progress.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,21 +12,22 @@ use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{Reactor, Semaphore, Task};
 use ringlog_storage::log::Log;
 
-/// A disk that has taken, or given, nothing for so long hangs. Less than clients wait for answers.
+/// A disk that completes no write, or no read, for this long counts as hung. This is shorter than
+/// clients' request timeouts.
 pub(in crate::shard) const HANGS_AFTER: Duration = Duration::from_secs(10);
 
-/// How often somebody who waits for a disk looks whether it hangs.
+/// How often a waiting task checks whether the disk hangs.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a task that was begun at `began` brings from the disk of `log`; `None` when that hangs. The
-/// task goes on then: when it ends, the disk is known to be back.
+/// Waits for a task, started at `began`, that reads from the disk of `log`. Returns `None` if the
+/// disk hangs. The task then keeps running, and its completion shows that the disk has recovered.
 pub(in crate::shard) async fn unless_it_hangs<T>(
     reactor: &Reactor,
     log: &Log,
     (began, task): (Monotonic, Task<T>),
 ) -> Option<T> {
     let hangs = async {
-        // One that tries whether the disk is back has a moment for it.
+        // A read that probes whether the disk has recovered gets at least one interval.
         while reactor.now().since(began) < LOOK_INTERVAL || !log.is_reading_stuck(HANGS_AFTER) {
             reactor.sleep(LOOK_INTERVAL).await;
         }

@@ -10,24 +10,24 @@ use ringlog_machines::partition::{Isolation, OffsetSpec};
 use ringlog_runtime::io::{Accepted, OneshotSender};
 use ringlog_storage::log::CheckpointEntry;
 
-/// What a shard has to say for the checkpoint files of each log directory, by its place in
-/// `log.dirs`.
+/// A shard's checkpoint file entries, by the index of their directory in `log.dirs`.
 pub(in crate::shard) type EntriesByDirectory = BTreeMap<usize, Vec<CheckpointEntry>>;
 
 /// A connection on its way to its shard.
 pub struct Incoming {
     pub accepted: Accepted,
-    /// Of the client, an IPv4 one as such; the connection is counted for it.
+    /// The client's address, against which the connection is counted. An IPv4-mapped address is
+    /// stored as IPv4.
     pub ip: IpAddr,
-    /// The place in `listeners` of the one that it came by.
+    /// The index in `listeners` of the listener that accepted the connection.
     pub listener: usize,
 }
 
-/// What happens on a shard that its server part must handle.
+/// An event that a shard's server part must handle.
 pub enum ServerEvent {
     /// A connection that this shard serves from now on.
     Connection(Incoming),
-    /// The broker stops: answer what was read, then tell.
+    /// The broker is stopping: respond to the requests already read, then signal the sender.
     Drain(OneshotSender<()>),
 }
 
@@ -43,40 +43,40 @@ pub struct ProduceItem {
 pub struct FetchItem {
     pub partition: TopicIdPartition,
     pub fetch_offset: Offset,
-    /// -1: the client does not know.
+    /// -1 if the client does not know it.
     pub current_leader_epoch: LeaderEpoch,
-    /// -1: the client does not know.
+    /// -1 if the client does not know it.
     pub last_fetched_epoch: LeaderEpoch,
     /// Bytes of records; a first batch that is larger is still returned.
     pub size_max: usize,
 }
 
-/// What one owner may return for a fetch, bytes.
+/// Limits, in bytes, on the records that one owner returns for a fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FetchLimits {
-    /// Of records in the answer.
+    /// The limit for all records in the response.
     pub size_max: usize,
-    /// Of records from memory that the answer holds from the start; the others it reads when it
-    /// comes to them.
+    /// The limit for cached records that the response holds in memory. Further records are deferred
+    /// until they are sent.
     pub taken_size_max: usize,
-    /// Of records that are read from disk and that the answer holds from the start. What comes out
-    /// larger is promised; further partitions that are on disk return nothing this time.
+    /// The limit for records from disk that the response holds in memory. A larger read is
+    /// deferred, and further partitions that are on disk return no records.
     pub cold_size_max: usize,
 }
 
-/// Batches that an answer has promised and does not hold.
+/// Deferred batches, which count in a response's size but are not held in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordsRange {
     pub partition: TopicIdPartition,
-    /// Of the first batch.
+    /// The offset of the first batch.
     pub offset: Offset,
-    /// Bytes of the first batch that were read before.
+    /// Bytes of the first batch that were already read.
     pub skipped_size: usize,
-    /// Behind the last batch.
+    /// The offset after the last batch.
     pub end_offset: Offset,
-    /// Of all batches but for what is skipped, bytes; never 0.
+    /// Bytes of all batches, less `skipped_size`; never 0.
     pub size: usize,
-    /// What is best read at once, bytes: the first batch, where it is known to be a large one.
+    /// Bytes that are best read at once: the first batch, if it is known to be large.
     pub preferred_size: usize,
 }
 
@@ -84,15 +84,15 @@ pub struct RecordsRange {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RangeItem {
     pub range: RecordsRange,
-    /// Bytes; a first batch that is larger is cut.
+    /// Bytes. A larger first batch is split.
     pub size_max: usize,
 }
 
-/// What was read of a range, from its beginning on.
+/// The bytes that were read from the beginning of a range.
 #[derive(Clone, Debug)]
 pub struct RangeRead {
     pub pieces: Vec<Bytes>,
-    /// What is left of it.
+    /// The unread part of the range.
     pub rest: Option<RecordsRange>,
 }
 
@@ -103,17 +103,17 @@ pub struct DivergingEpoch {
     pub end_offset: Offset,
 }
 
-/// A question for an offset of one partition.
+/// An offset lookup in one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListOffsetsItem {
     pub partition: TopicIdPartition,
     pub current_leader_epoch: LeaderEpoch,
     pub spec: OffsetSpec,
-    /// How far the log is looked at.
+    /// Determines the highest offset that the lookup can see.
     pub isolation: Isolation,
 }
 
-/// The answer: -1 for what there is not.
+/// The result of an offset lookup. Absent values are -1.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct OffsetResult {
     pub(crate) error: KafkaErrorCode,
@@ -123,7 +123,7 @@ pub(crate) struct OffsetResult {
 }
 
 impl OffsetResult {
-    /// There is no such offset, which is no error.
+    /// No offset matches, which is not an error.
     pub(crate) const NONE: OffsetResult = OffsetResult {
         error: KafkaErrorCode::NONE,
         timestamp: -1,
@@ -139,19 +139,19 @@ impl OffsetResult {
     }
 }
 
-/// What lies before an offset of one partition is to be deleted.
+/// A request to delete the records before an offset of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DeleteRecordsItem {
     pub partition: TopicIdPartition,
-    /// -1: the high watermark.
+    /// -1 means the high watermark.
     pub before_offset: Offset,
 }
 
-/// Where did a leader epoch of one partition end?
+/// A lookup of the end offset of a leader epoch in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochEndItem {
     pub partition: TopicIdPartition,
-    /// -1: the client does not know.
+    /// -1 if the client does not know it.
     pub current_leader_epoch: LeaderEpoch,
     pub leader_epoch: LeaderEpoch,
 }

@@ -26,19 +26,19 @@ pub(in crate::shard) struct Lifecycle {
     pub(super) changed: Notify,
 }
 
-/// Handles what happens on a shard for its server part.
+/// Handles the events for a shard's server part.
 pub(in crate::shard) type ServerHandler = Rc<dyn Fn(ServerEvent)>;
 
 /// What a shard needs to serve clients.
 #[derive(Clone)]
 pub struct ServerStart {
     pub cluster_id: Arc<str>,
-    /// What clients are told, for each listener; `None` for one that is not advertised.
+    /// The advertised endpoint of each listener, or `None` if it is not advertised.
     pub endpoints: Arc<[Option<Endpoint>]>,
 }
 
 impl Shard {
-    /// Registers who handles this shard's server events.
+    /// Registers the handler of this shard's server events.
     pub fn on_server_event(&self, handler: ServerHandler) {
         *self.core.lifecycle.server.borrow_mut() = Some(handler);
         self.core.lifecycle.changed.notify_all();
@@ -58,7 +58,8 @@ impl Shard {
         }
     }
 
-    /// On the other shards: what to serve with; `None` when the broker ends before it serves.
+    /// On shards other than 0: waits for the server's parameters. Returns `None` if the broker
+    /// stops first.
     pub async fn wait_for_server_start(&self) -> Option<ServerStart> {
         loop {
             let changed = self.core.lifecycle.changed.notified();
@@ -72,12 +73,12 @@ impl Shard {
         }
     }
 
-    /// Completes when something failed that ends the broker.
+    /// Completes after a fatal error.
     pub async fn failed(&self) {
         self.core.failure().await;
     }
 
-    /// Completes when shard 0 has told this shard to end.
+    /// Completes when shard 0 has ordered this shard to stop.
     pub async fn ended(&self) {
         loop {
             let changed = self.core.lifecycle.changed.notified();
@@ -88,14 +89,14 @@ impl Shard {
         }
     }
 
-    /// On shard 0: every connection answers what it has read, and ends.
+    /// On shard 0: makes every connection respond to the requests that it has read, and close.
     pub async fn drain_connections(&self) {
         for reply in self.core.ask_all_while(ShardMoves::End, drain) {
             let _ = reply.await;
         }
     }
 
-    /// On shard 0: the last message to every shard.
+    /// On shard 0: sends every shard its last message, which stops it.
     pub async fn end_all(&self) {
         for shard in self.core.shard_ids() {
             self.core.peers.tell(shard, |core| core.end());
@@ -128,7 +129,7 @@ async fn drain(core: Rc<Core>) {
 }
 
 impl Core {
-    /// On shard 0: notes that all logs are open.
+    /// On shard 0: records that all logs are open.
     pub(in crate::shard) fn mark_open(&self) {
         self.lifecycle.is_open.set(true);
     }
@@ -137,7 +138,7 @@ impl Core {
         self.lifecycle.is_open.get()
     }
 
-    /// On shard 0: notes that the logs are about to close.
+    /// On shard 0: records that the logs are about to close.
     pub(in crate::shard) fn begin_closing(&self) {
         self.lifecycle.is_closing.set(true);
     }
@@ -189,14 +190,14 @@ impl Core {
         }
     }
 
-    /// Notes a failure that ends the broker; the first one counts.
+    /// Records a fatal error. Only the first one is kept.
     pub(in crate::shard) fn fail(&self, error: ShardError) {
         self.lifecycle.failure.borrow_mut().get_or_insert(error);
         self.lifecycle.changed.notify_all();
     }
 
-    /// Writes a directory's checkpoint files from what all shards say; `false` when the broker
-    /// stops.
+    /// Writes a directory's checkpoint files with the entries of all shards. Returns `false` if the
+    /// broker stops.
     pub(in crate::shard) async fn write_checkpoint_files(self: &Rc<Core>, index: usize) -> bool {
         let mut entries = Vec::new();
         let of_shard =
@@ -212,7 +213,7 @@ impl Core {
             return true;
         };
         match directory.write_checkpoints(&entries).await {
-            // The directory is gone, while what is open in it could be written for ever.
+            // The directory is gone, but writes to its open files would keep succeeding.
             Err(error) if error.is_not_found() => directory.fail(&error),
             Err(error) => logging::error!(%error, "failed to write the checkpoint files"),
             Ok(()) => {}
@@ -220,7 +221,7 @@ impl Core {
         true
     }
 
-    /// Waits until every shard has told the controller which of its replicas are faulty.
+    /// Waits until every shard has reported its faulty replicas to the controller.
     pub(in crate::shard) async fn all_faults_reported(self: &Rc<Core>) {
         for reply in self.ask_all(async |core| core.faults_reported().await) {
             let _ = reply.await;

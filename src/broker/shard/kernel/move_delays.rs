@@ -1,4 +1,4 @@
-//! What keeps partitions on their shard: a command keeps all, and a request only its own.
+//! Delays moves of partitions between shards: a command delays all, and a request only its own.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

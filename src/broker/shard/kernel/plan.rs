@@ -1,4 +1,4 @@
-//! What the kernels of a broker's shards share, and the creation of one.
+//! The state that the kernels of all shards share, and the creation of a kernel.
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;

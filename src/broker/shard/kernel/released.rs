@@ -21,10 +21,11 @@ use super::replicas::leader_epochs::EpochEnd;
 use super::replicas::produce_entry::ProduceEntries;
 
 impl Shard {
-    /// Appends batches to many partitions, wherever they are. They are on their way, in order, when
-    /// this returns; the future gives one outcome an item, in their order. `None` when the broker
-    /// stops. The batches are slices of a request of `request_size` bytes. A transactional batch
-    /// fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED, because it has no transactional ID here.
+    /// Appends batches to many partitions, wherever they are. They are sent to their owners, in
+    /// order, before this returns. The future yields one outcome per item, in order, or `None` if
+    /// the broker stops. The batches are slices of a request of `request_size` bytes. A
+    /// transactional batch fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED, because it has no
+    /// transactional ID here.
     pub fn produce(
         &self,
         (items, request_size): (Vec<ProduceItem>, usize),
@@ -130,7 +131,7 @@ impl Shard {
     }
 }
 
-/// The answer: -1 for what there is not.
+/// The result of an offset lookup. Absent values are -1.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListedOffset {
     pub error: ErrorCode,
@@ -140,7 +141,7 @@ pub struct ListedOffset {
 }
 
 impl ListedOffset {
-    /// There is no such offset, which is no error.
+    /// No offset matches, which is not an error.
     pub const NONE: ListedOffset = ListedOffset {
         error: ErrorCode::None,
         timestamp: -1,

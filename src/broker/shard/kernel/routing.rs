@@ -42,7 +42,7 @@ pub(in crate::shard) struct Routing {
     held: RefCell<Vec<(ShardId, Held)>>,
     pub(super) delays: MoveDelays,
     pub(super) is_stopping: Cell<bool>,
-    /// The features hear of the first work from this time on.
+    /// The features are notified of the first work at or after this time.
     pub(super) reports_work_from: Cell<Option<Monotonic>>,
 }
 
@@ -121,7 +121,7 @@ impl Core {
         self.owners.borrow().moved_to(partition)
     }
 
-    /// Notes a partition's new owner, which the former one must have detached.
+    /// Records a partition's new owner, which the former one must have detached.
     pub(in crate::shard) fn record_move(
         &self,
         partition: TopicIdPartition,
@@ -149,7 +149,7 @@ impl Core {
         self.routing.is_stopping.get()
     }
 
-    /// Tells the features of the first work at or after `time`.
+    /// Notifies the features of the first work at or after `time`.
     pub(in crate::shard) fn report_work_from(&self, time: Monotonic) {
         self.routing.reports_work_from.set(Some(time));
     }

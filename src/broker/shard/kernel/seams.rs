@@ -1,4 +1,4 @@
-//! What the kernel asks of exactly one feature. The assembly says which one answers.
+//! Calls from the kernel to exactly one feature. The assembly chooses which feature handles each.
 
 use std::rc::Rc;
 
@@ -31,18 +31,18 @@ pub(in crate::shard) struct Seams {
     pub(in crate::shard) enlist: fn(&Shard, Enlistment) -> Outcome<'_, ()>,
     /// Starts a marker for `__consumer_offsets`, whose coordinator must apply it first.
     pub(in crate::shard) offsets_marker: StartMarker,
-    /// Tells readers without a watch of a new high watermark or role. The caller is inside the
+    /// Notifies readers without a watch of a new high watermark or role. The caller is inside the
     /// replica.
     pub(in crate::shard) wake_readers: fn(&Core, &TopicIdPartition),
 }
 
-/// Who may append: a feature can reserve topics for its own batches. An append to any other topic
+/// Controls appends: a feature can reserve topics for its own batches. An append to any other topic
 /// only reads a flag.
 pub(in crate::shard) trait SoleWriter {
     /// A reserved topic has no retention, because its writer also moves the log start.
     fn reserves(&self, image: &MetadataImage, topic_id: TopicId) -> bool;
 
-    /// Returns what other writers of a reserved partition are told.
+    /// Returns the error for other writers of a reserved partition.
     fn rejection(&self, core: &Core, replica: &Replica) -> Rejection;
 
     /// Returns whether a reserved partition appends a marker. `is_needed` is what another would do.

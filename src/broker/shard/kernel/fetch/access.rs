@@ -120,7 +120,7 @@ fn read_from_follower(
         .ok_or(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)?;
     let state = replica.log().state();
     follower.check_fetch(item.current_leader_epoch, item.fetch_offset, &state)?;
-    // Only the leader can tell a consumer to move its position.
+    // Only the leader can instruct a consumer to move its position.
     let is_committed = item.fetch_offset <= follower.high_watermark();
     if is_committed && divergence(item, &state) != Ok(None) {
         return Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);

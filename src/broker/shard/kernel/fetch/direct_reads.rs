@@ -127,7 +127,7 @@ fn has_space(log: &Log, rest: &ReadRequest) -> bool {
 
 /// Returns whether compaction has emptied all batches.
 fn is_only_empty(batches: &ReadBatches) -> bool {
-    // A piece from the tail cache may begin inside a batch.
+    // A chunk from the tail cache may begin inside a batch.
     let begins_empty =
         |piece: &[u8]| BatchHeader::parse(piece).is_ok_and(|it| it.record_count == 0);
     let is_empty = |piece: &[u8]| {

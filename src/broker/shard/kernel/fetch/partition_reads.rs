@@ -33,7 +33,7 @@ use crate::shard::kernel::core::Core;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::kernel::replicas::replica::Replica;
 
-/// A planned read that has no turn after this time is left out, unless it is its query's first.
+/// A planned read that has no permit after this time is left out, unless it is its query's first.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The state of one partition after everything that needs no waiting.
@@ -147,7 +147,7 @@ async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> Partitio
     }
 }
 
-/// One query, and what its response may still take.
+/// One query, and the remaining capacity of its response.
 struct Fetch<'a> {
     core: &'a Rc<Core>,
     query: &'a FetchQuery,
@@ -162,7 +162,7 @@ struct Fetch<'a> {
     has_cold: bool,
     /// Bytes from direct reads that the response may hold.
     held_left: Rc<Cell<usize>>,
-    /// Present once a partition is read from disk. Cancels the reads that still wait for their turn
+    /// Present once a partition is read from disk. Cancels the reads that still wait for a permit
     /// when the response is complete.
     answered: Option<Notify>,
     fits_page_cache: OnceCell<bool>,
@@ -476,7 +476,7 @@ impl Target {
         })
     }
 
-    /// The partition has more records, but the response has no room for them.
+    /// The partition has more records, but the response has no space for them.
     fn skipped(self) -> PartitionRead {
         PartitionRead {
             is_cut_short: true,

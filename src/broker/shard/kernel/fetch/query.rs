@@ -1,4 +1,4 @@
-//! What a fetch asks of the shard that owns its partitions, and what it gets back.
+//! The queries that a fetch sends to the shard that owns its partitions, and their results.
 //!
 //! The public fetch types in `message` cannot gain fields. `released` converts them to these.
 
@@ -230,7 +230,7 @@ impl PartitionRead {
         self.records.iter().map(Bytes::len).sum()
     }
 
-    /// Drops the records because the response has no room for them.
+    /// Drops the records because the response has no space for them.
     pub(crate) fn leave_out(&mut self) {
         self.is_cut_short |= self.file.take().is_some();
         if self.size_in_bytes() > 0 {

@@ -1,5 +1,5 @@
-//! Reads the deferred records of a response when it comes to them, so that a response that a client
-//! reads slowly holds only what is being sent.
+//! Reads the deferred records of a response only when they are due to be sent, so that the response
+//! to a slow client holds little memory.
 //!
 //! # Non-obvious
 //! - A batch that is larger than what may be sent at once goes in chunks, which are copies. Between
@@ -18,7 +18,7 @@ use super::split_batches::{self, BatchKey};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 
-/// Up to this size, bytes, what is returned is a copy: a slice keeps all that was read with it.
+/// Results up to this many bytes are copied, because a slice keeps the whole read buffer in memory.
 pub(in crate::shard) const COPIED_SIZE_MAX: usize = 64 << 10;
 
 impl Shard {
@@ -93,7 +93,7 @@ async fn read(core: &Rc<Core>, query: RangeQuery) -> Result<RangeChunk, KafkaErr
         return taken(core, Source::Memory, batches, &range, size_max);
     }
     let key = BatchKey::first_of(&range);
-    // The turn lasts until the batches are cut to size.
+    // The permit is held until the batches are trimmed to size.
     let mut turn;
     let batches = match key.and_then(|it| core.fetches.split_batches.take(it)) {
         Some(batch) => batch,
@@ -111,7 +111,7 @@ async fn read(core: &Rc<Core>, query: RangeQuery) -> Result<RangeChunk, KafkaErr
     taken(core, batches.source.into(), batches, &range, size_max)
 }
 
-/// What is given of batches that were read from the beginning of a range on.
+/// Returns the next chunk of `range` from batches that were read from its beginning.
 fn taken(
     core: &Core,
     source: Source,
@@ -140,8 +140,8 @@ fn taken(
     Ok(read)
 }
 
-/// What is taken of batches that were read from the beginning of a range on: at most `size_max`
-/// bytes behind those that it skips.
+/// Returns at most `size_max` bytes after the skipped part of `batches`, which were read from the
+/// beginning of `range`.
 fn cut(batches: ReadBatches, range: &DeferredRange, size_max: usize) -> RangeChunk {
     let available = batches.size - range.skipped_size;
     let taken = available.min(size_max);
@@ -176,7 +176,7 @@ fn cut(batches: ReadBatches, range: &DeferredRange, size_max: usize) -> RangeChu
     }
 }
 
-/// `size` bytes of the pieces behind those that are skipped.
+/// Copies the `size` bytes of `pieces` that follow the first `skipped_size`.
 pub(in crate::shard) fn copied(pieces: &[Bytes], mut skipped_size: usize, size: usize) -> Bytes {
     let mut copy = BytesMut::with_capacity(size);
     for piece in pieces {

@@ -23,7 +23,7 @@ use crate::shard::kernel::items::{
     DivergingEpoch, FetchItem, FetchLimits, RangeItem, RangeRead, RecordsRange,
 };
 
-/// What a read of one partition gave.
+/// The result of reading one partition.
 #[derive(Clone, Debug)]
 pub struct FetchOutcome {
     pub error: ErrorCode,
@@ -31,14 +31,14 @@ pub struct FetchOutcome {
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
     pub log_start_offset: Offset,
-    /// Where the client's log parts from the leader's.
+    /// Where the client's log diverges from the leader's.
     pub diverging_epoch: Option<DivergingEpoch>,
     /// Whole batches.
     pub records: Vec<Bytes>,
-    /// Whole batches behind `records`.
+    /// Whole batches after `records`.
     pub rest: Option<RecordsRange>,
     pub is_from_disk: bool,
-    /// A limit has ended it, not the log: to wait for more would bring nothing.
+    /// The read ended at a limit, not at the end of the log, so waiting would add nothing.
     pub is_cut_short: bool,
 }
 
@@ -57,7 +57,7 @@ impl FetchOutcome {
         }
     }
 
-    /// There is no room for the records in the answer.
+    /// Drops the records because the response has no space for them.
     pub fn leave_out(&mut self) {
         if self.size_in_bytes() > 0 {
             self.records = Vec::new();
@@ -66,17 +66,17 @@ impl FetchOutcome {
         }
     }
 
-    /// Whether a waiting client must hear of it at once.
+    /// Returns whether a waiting fetch must respond at once.
     pub fn ends_the_wait(&self) -> bool {
         self.error.is_error() || self.diverging_epoch.is_some()
     }
 
-    /// Bytes of records, those that were not taken too.
+    /// Returns the size of all records, deferred ones included.
     pub fn size_in_bytes(&self) -> usize {
         self.taken_size() + self.rest.map_or(0, |rest| rest.size)
     }
 
-    /// Bytes of records that are held.
+    /// Returns the size of the records that are held in memory.
     pub fn taken_size(&self) -> usize {
         self.records.iter().map(Bytes::len).sum()
     }
@@ -106,7 +106,7 @@ impl FetchWait {
 }
 
 impl Shard {
-    /// Begins a wait, for the reads that are to set watches.
+    /// Creates a wait, which reads can use to set watches.
     pub fn fetch_wait(&self) -> FetchWait {
         FetchWait {
             core: Rc::clone(&self.core),
@@ -115,7 +115,7 @@ impl Shard {
         }
     }
 
-    /// Makes a session of a full request that was answered, and returns its ID or 0.
+    /// Creates a session from a completed full request, and returns its ID or 0.
     pub fn open_fetch_session(
         &self,
         api_version: i16,

@@ -1,6 +1,5 @@
-//! Fetch sessions: each lives on the shard whose connection used it last. A connection that comes
-//! with a session of another shard, as a client does that was idle for long and connected again,
-//! gets it moved.
+//! Fetch sessions. Each is stored on the shard whose connection used it last, and moves when a
+//! connection on another shard uses it, as happens when an idle client reconnects.
 
 use std::rc::Rc;
 
@@ -36,7 +35,7 @@ impl Shard {
         sessions.begin_request(now, api_version, request)
     }
 
-    /// Makes a session of a full request that was answered; its id, or 0.
+    /// Creates a session from a completed full request, and returns its ID or 0.
     pub(crate) fn open_session(
         &self,
         is_follower: bool,
@@ -54,7 +53,7 @@ impl Shard {
         id
     }
 
-    /// Closes a session for want of room.
+    /// Closes a session for lack of memory.
     pub(crate) fn evict_session(&self, is_follower: bool, id: i32) {
         self.core
             .fetches
@@ -63,8 +62,8 @@ impl Shard {
             .evict(id);
     }
 
-    /// Asks the other shards for a session; whoever has it gives it away. One that the request
-    /// closes is gone then.
+    /// Moves a session here from the shard that has it. If the request closes the session, it is
+    /// dropped instead.
     async fn bring_session(&self, is_follower: bool, request: &FetchRequest) {
         let id = request.session_id;
         let is_closed = matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH);

@@ -1,4 +1,5 @@
-//! What a connection remembers between Fetch requests, so that it reads only partitions with news.
+//! The state that a connection keeps between Fetch requests, so that it reads only the partitions
+//! that have changed.
 //!
 //! **Invariant:** a slot is quiet only while its watch is set or its mark is in the inbox. Changes
 //! of ACLs, leaders and settings need no mark, because a new metadata image ends a subscription.
@@ -27,7 +28,7 @@ const AGE_MAX: Duration = Duration::from_secs(30);
 /// For at most this time, the deliveries of a paused consumer keep chunks of the tail cache.
 const UNSHARE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What must be the same for a request to continue a subscription.
+/// The parameters that must be unchanged for a request to continue a subscription.
 #[derive(PartialEq)]
 pub(crate) struct SubscriptionTerms {
     /// `None` for requests that name all their partitions.
@@ -282,7 +283,8 @@ impl Shard {
         subscription
     }
 
-    /// Keeps a subscription for its connection's next request, and returns its ID if there is room.
+    /// Keeps a subscription for its connection's next request, and returns its ID if there is
+    /// space.
     pub(crate) fn keep_subscription(&self, mut subscription: Box<Subscription>) -> Option<u64> {
         subscription.delivered = Vec::new();
         if subscription.has_duplicates {

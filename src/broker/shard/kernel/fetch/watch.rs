@@ -1,4 +1,4 @@
-//! Watches, by which a partition's owner tells a fetch on any shard that it has news.
+//! Watches, by which a partition's owner notifies a fetch on any shard of a change.
 //!
 //! A watch stays on its replica until it fires, however many requests come and go. Firing adds a
 //! mark to shared memory, and sends a message only if the fetch is waiting. A request that starts
@@ -66,7 +66,7 @@ pub(in crate::shard) struct WatcherHandle {
 }
 
 impl WatcherHandle {
-    /// Tells a log where this consumer will read next.
+    /// Records in the log where this consumer will read next.
     pub(super) fn reached(&self, log: &Log, next_offset: Offset) {
         log.reader_reached(&self.inbox, next_offset);
     }

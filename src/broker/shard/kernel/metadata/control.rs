@@ -16,7 +16,7 @@ use crate::shard::kernel::core::{Core, Shard};
 
 pub(in crate::shard) type Decided = Result<ClusterReply, KafkaErrorCode>;
 
-/// The shards that are still making a change true; none when there was none.
+/// The shards that are still applying a change. Empty if nothing changed.
 #[derive(Default)]
 pub(in crate::shard) struct Settling(Vec<OneshotReceiver<()>>);
 
@@ -153,8 +153,8 @@ impl Shard {
         }))
     }
 
-    /// Creates topics that a client named; which could not be created, and why. `None` when the
-    /// broker stops.
+    /// Auto-creates topics that a client named. Returns those that failed with their errors, or
+    /// `None` if the broker stops.
     pub(crate) async fn auto_create_topics(
         &self,
         names: Vec<String>,

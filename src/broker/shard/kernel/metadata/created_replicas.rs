@@ -1,7 +1,7 @@
 //! Records which replicas this node has created, in `ringlog-partitions`.
 //!
-//! The metadata has a replica before its files exist, so it cannot tell files that were removed
-//! from files that a crash kept from being created. The list can:
+//! The metadata has a replica before its files exist, so it cannot distinguish files that were
+//! removed from files that a crash kept from being created. The list can:
 //! - A missing sole replica that was created stays offline. A new log would reuse its offsets.
 //! - A replica that the previous process's sealed list does not have as created is *unused*: it has
 //!   never held a record, so its missing files are no reason to warn.

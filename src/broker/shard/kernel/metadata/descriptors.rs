@@ -1,5 +1,5 @@
-//! Partitions leave descriptors to others: a log that cannot open its next segment is a log
-//! directory that has failed, and a broker that nobody can connect to deletes no topics.
+//! Limits the file descriptors that partitions use. A log that cannot open its next segment fails
+//! its directory, and a broker that cannot accept connections cannot be asked to delete topics.
 
 use ringlog_machines::metadata::MetadataImage;
 use ringlog_runtime::io::{Descriptors, Reactor};
@@ -7,14 +7,14 @@ use ringlog_runtime::io::{Descriptors, Reactor};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 
-/// What a partition always has open: its active segment and its checkpoint.
+/// The files that a partition always has open: its active segment and its checkpoint.
 const PER_PARTITION: u64 = 2;
 
-/// Partitions may take this part of the descriptors that the process may have: one of so many.
+/// Partitions may use the process's descriptor limit divided by this.
 const PARTITIONS_SHARE: u64 = 2;
 
-/// Sealed segments that readers have opened stay open in this part of what connections leave to
-/// files: one of so many, shared by all shards and log directories.
+/// Sealed segments that are kept open for readers may use the descriptors reserved for files,
+/// divided by this. All shards and log directories share that budget.
 const SEALED_FILES_SHARE: u64 = 2;
 
 /// Returns how many files the node keeps open for readers; `None` if the system reports no limit.
@@ -22,7 +22,7 @@ pub(in crate::shard) fn sealed_files_total(reactor: &Reactor) -> Option<usize> {
     Some((reactor.descriptors()?.for_files() / SEALED_FILES_SHARE) as usize)
 }
 
-/// How many partitions may be made beside those in the image; `None` where nothing limits them.
+/// Returns how many more partitions may be created, or `None` if there is no limit.
 pub(in crate::shard) fn partitions_left(core: &Core, image: &MetadataImage) -> Option<usize> {
     Some(left(expected(core)?, taken_by(core, image)))
 }
@@ -50,14 +50,15 @@ fn expected(core: &Core) -> Option<Descriptors> {
     Some(descriptors)
 }
 
-/// Leaves what [`has_room`] requires at the next start.
+/// Leaves the descriptors that [`has_room`] requires at the next startup.
 fn left_beyond_share(descriptors: Descriptors) -> usize {
     let needed = descriptors.open + descriptors.for_files();
     (descriptors.limit.saturating_sub(needed) / PER_PARTITION) as usize
 }
 
-/// Whether all partitions in the image can be opened, and somebody can connect then. A log that is
-/// recovered without a descriptor for its flush would take the directory with it.
+/// Checks that there are enough descriptors to open all partitions in the image and still accept
+/// connections. A log that lacked a descriptor for its flush during recovery would fail its
+/// directory.
 pub(in crate::shard) fn check_start(core: &Core, image: &MetadataImage) -> Result<(), ShardError> {
     let Some(descriptors) = core.reactor.descriptors() else {
         return Ok(());
@@ -82,7 +83,7 @@ fn has_room(descriptors: Descriptors, taken: u64) -> bool {
     descriptors.open + taken + descriptors.for_files() <= descriptors.limit
 }
 
-/// Half of what connections leave stays free for the next segments.
+/// Half of the descriptors reserved for files stay free for new segments.
 fn left(descriptors: Descriptors, taken: u64) -> usize {
     let Descriptors { open, limit } = descriptors;
     let free = limit.saturating_sub(open + descriptors.for_files() / 2);
@@ -100,7 +101,7 @@ mod tests {
         assert_eq!(left(24, 1024, 0), 256);
         assert_eq!(left(424, 1024, 400), 56);
         assert_eq!(left(536, 1024, 512), 0);
-        // Connections have the others.
+        // Connections use the other descriptors.
         assert_eq!(left(768, 1024, 0), 64);
         assert_eq!(left(896, 1024, 0), 0);
         assert_eq!(left(980_000, 1_000_000, 0), 1808);
@@ -116,7 +117,7 @@ mod tests {
         assert!(has_room(at_start, 512 + made * PER_PARTITION));
     }
 
-    /// What could be made can be opened, by the same limit.
+    /// Under the same limit, startup can open all partitions that could be created.
     #[test]
     fn a_start_has_room_for_all_that_may_be_made() {
         const OPEN_AT_START: u64 = 200;

@@ -1,4 +1,4 @@
-//! Making a metadata image true on one shard: opening, deleting and reconfiguring logs.
+//! Applies a metadata image on one shard by opening, deleting and reconfiguring logs.
 //!
 //! # Non-obvious
 //! - Each shard has the images one after the other, but may take one before its logs are open or
@@ -35,10 +35,10 @@ pub(super) enum Disposal {
     Keep,
 }
 
-/// What a shard has opened at a start.
+/// The logs that a shard has opened at startup.
 #[derive(Default)]
 pub(in crate::shard) struct OpenedLogs {
-    /// Partitions that it owns, offline ones too.
+    /// The partitions that the shard owns, including offline ones.
     pub(in crate::shard) partition_count: usize,
     pub(in crate::shard) ahead: LogsAhead,
     /// A reserved log is newer than the metadata.
@@ -56,7 +56,7 @@ impl OpenedLogs {
 }
 
 impl Core {
-    /// Opens everything that this shard owns; at start.
+    /// Opens all logs that this shard owns, at startup.
     pub(in crate::shard) async fn open_logs(
         self: &Rc<Core>,
         image: Arc<MetadataImage>,
@@ -185,7 +185,7 @@ impl Core {
         !is_taken
     }
 
-    /// On shard 0: tells all clients of an image by which all shards serve.
+    /// On shard 0: makes an image visible to clients, once all shards serve by it.
     pub(in crate::shard) fn publish(&self, image: Arc<MetadataImage>) {
         let settings = Arc::clone(&self.metadata.dynamic.borrow());
         self.configure_clock(settings.settings());
@@ -211,7 +211,7 @@ impl Core {
             .filter(|_| !self.is_cluster())
         {
             if self.metadata.opening.ended(partition).await {
-                // Later changes of its settings have not found it.
+                // The partition has missed the configuration changes made while it was opening.
                 changed.push(partition.topic_id);
             }
         }
@@ -220,14 +220,14 @@ impl Core {
             .flat_map(|topic_id| self.reconfigure(image, topic_id))
             .collect();
         for replica in hardened {
-            // Its end tells whoever waits for it; a log that fails says so itself.
+            // Completion notifies the waiters, and a failed log reports its own error.
             drop(replica.log().harden().await);
         }
         all_ended(deleting).await;
     }
 
-    /// Waits for spawned work on logs; `None` when it takes long and may be that of a disk that
-    /// hangs and others can do without. It goes on.
+    /// Waits for spawned work on logs. With several directories, returns `None` after a timeout, so
+    /// that a hung disk does not block the others. The work keeps running.
     pub(in crate::shard) async fn unless_it_hangs<T>(
         &self,
         work: impl Future<Output = T>,
@@ -245,13 +245,13 @@ impl Core {
             && state.is_some_and(|it| it.replicas.contains(&self.config.node_id))
     }
 
-    /// Whether settings of this broker are among these.
+    /// Returns whether any of the changed resources configures this broker.
     fn are_ours(&self, changed: &BTreeSet<ConfigResource>) -> bool {
         let own = ConfigResource::broker(self.config.node_id);
         changed.contains(&own) || changed.contains(&ConfigResource::cluster())
     }
 
-    /// Topics that are new or have other settings.
+    /// Returns the topics that are new or whose settings have changed.
     fn topics_changed(&self, image: &MetadataImage, delta: &MetadataDelta) -> Vec<TopicId> {
         if self.are_ours(&delta.configs_changed) {
             return all_topics(image);
@@ -287,7 +287,8 @@ impl Core {
         *self.metadata.dynamic.borrow_mut() = Arc::new(dynamic);
     }
 
-    /// Every shard does the same with settings, so one of them speaks of it.
+    /// Returns whether this shard logs configuration changes. All shards apply them, but only one
+    /// logs.
     fn tells(&self) -> bool {
         self.reactor.shard() == ShardId(0)
     }
@@ -325,7 +326,7 @@ impl Core {
         }
     }
 
-    /// Deletes this shard's partitions of deleted topics, those of each directory by themselves.
+    /// Deletes this shard's partitions of deleted topics, with one task for each directory.
     fn delete_topics(self: &Rc<Core>, delta: &MetadataDelta) -> Vec<Task<()>> {
         let mut by_directory: BTreeMap<DirectoryId, Vec<_>> = BTreeMap::new();
         for topic in delta.topics_deleted.values() {
@@ -340,7 +341,7 @@ impl Core {
                     let deleted = by_directory.entry(directory).or_default();
                     let removal = Removal::begin(self, topic, partition);
                     deleted.push((Arc::clone(topic), partition, removal));
-                    // It must not go on replicating until its turn comes.
+                    // The replica must stop replicating while it waits to be deleted.
                     if let Some(replica) = self.replica(&partition).filter(|_| self.is_cluster()) {
                         retire(self, &replica);
                     }
@@ -409,8 +410,8 @@ impl Core {
         }
     }
 
-    /// Makes the place free of a partition that damage has kept offline. What lies in a directory
-    /// that is offline itself the next start puts aside.
+    /// Frees the path of a partition that is offline because of corruption. If its log directory is
+    /// offline too, the next startup moves the partition's files out of the way.
     async fn remove_unopened(
         self: &Rc<Core>,
         topic: &TopicImage,
@@ -420,7 +421,7 @@ impl Core {
         let state = topic.partitions.get(partition.partition as usize);
         let id = state.map(|state| state.directory_of(self.config.node_id));
         let directory = id.and_then(|id| self.opened_directory(id));
-        // A full one needs it most.
+        // A full directory is not skipped, because it needs the space most.
         let Some(directory) = directory.filter(|directory| !directory.is_lost()) else {
             return Ok(());
         };
@@ -435,9 +436,9 @@ impl Core {
         }
     }
 
-    /// Gives a topic's partitions their settings. Returns those in class P that have shown readers
-    /// more than is durable, in class K: that is to be made so before the change is told, also to
-    /// whoever asks for it again meanwhile.
+    /// Applies a topic's settings to its partitions. Returns the replicas that are now power-safe
+    /// but have exposed unflushed records while they were kill-safe. They must be flushed before
+    /// the change is acknowledged, even to a client that repeats the request meanwhile.
     fn reconfigure(&self, image: &MetadataImage, topic_id: TopicId) -> Vec<Rc<Replica>> {
         let config = self.topic_config(topic_id);
         let (Some(topic), Some(config)) = (image.topic(topic_id), config) else {
@@ -464,7 +465,7 @@ impl Core {
     }
 }
 
-/// Topics that are named when many are compacted.
+/// The most compacted topics that a message lists by name.
 const COMPACTED_NAMED_MAX: usize = 5;
 
 fn log_compacted_topics(topics: &[&str], is_cleaner_enabled: bool) {

@@ -56,7 +56,7 @@ pub(super) struct ListFile {
 /// The last block of a large file.
 struct Tail {
     position: usize,
-    /// Of the bytes before `position`.
+    /// The checksum of the bytes before `position`.
     checksum: u32,
     /// The bytes from `position` to the end of the last entry.
     lines: String,

@@ -26,7 +26,7 @@ use crate::shard::kernel::directories::with_remedy;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::replicas::replica::Replica;
 
-/// Logs that one shard opens, and so recovers, at the same time.
+/// The most logs that one shard opens and recovers concurrently.
 const LOGS_OPENING_MAX: usize = 32;
 
 const NOT_LISTED: &str = "ringlog-partitions in the first log directory cannot be written; fix the \
@@ -56,7 +56,7 @@ impl Opening {
         self.changed.notify_all();
     }
 
-    /// Waits until a partition is not being opened; whether it was.
+    /// Waits while a partition is being opened, and returns whether it was.
     pub(super) async fn ended(&self, partition: &TopicIdPartition) -> bool {
         let was_opening = self.has(partition);
         loop {
@@ -109,8 +109,7 @@ impl Core {
         self.features.tell(|it| it.leadership_gained(self));
     }
 
-    /// Opens partitions, those of each directory by themselves: a disk that hangs holds up no
-    /// others.
+    /// Opens partitions with one task for each directory, so that a hung disk delays no other.
     pub(super) fn open_by_directory(
         self: &Rc<Core>,
         image: &Arc<MetadataImage>,
@@ -165,7 +164,7 @@ impl Core {
             .expect("a partition's topic is in its image");
         let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
         let Some(config) = self.topic_config(partition.topic_id) else {
-            // It has waited for a disk that hung, and its topic was deleted.
+            // The topic was deleted while this task waited for a hung disk.
             return Ok(());
         };
         let led = image
@@ -216,7 +215,7 @@ impl Core {
         };
         self.replicas.insert(Rc::clone(&replica));
         if directory.is_lost() && self.has_several_directories() {
-            // It was told before this partition was there to hear it.
+            // The directory's failure was handled before this replica was registered.
             self.take_offline(&replica);
         }
         Ok(())
@@ -276,15 +275,15 @@ impl Core {
         Ok(())
     }
 
-    /// What a topic's settings are now that a log of it is open with these: a change that was made
-    /// meanwhile has not found the partition.
+    /// Applies and returns the topic's current settings. A change made while the log was opening
+    /// has missed the partition.
     fn latest_config(&self, log: &Log, opened_with: Arc<TopicSettings>) -> Arc<TopicSettings> {
         match self.topic_config(log.topic_id()) {
             Some(latest) if !Arc::ptr_eq(&latest, &opened_with) => {
                 log.set_config(log_config(&self.config, &latest));
                 latest
             }
-            // The same, or the topic is deleted.
+            // The settings are unchanged, or the topic was deleted.
             _ => opened_with,
         }
     }
@@ -350,7 +349,7 @@ impl Core {
             .report(|| DamageReport::Offline { file, position });
     }
 
-    /// A partition has no log, or its directory is offline: clients are told so.
+    /// Marks a partition offline because it has no log or its directory is offline.
     fn not_opened(
         &self,
         partition: TopicIdPartition,
@@ -364,8 +363,8 @@ impl Core {
     }
 }
 
-/// Opens the logs of one change in one directory, those of small topics first. Changes take turns
-/// at the directory's permits, and each partition serves as soon as it is open.
+/// Opens the logs of one change in one directory, those of small topics first. Changes alternate in
+/// getting the directory's permits, and each partition serves as soon as it is open.
 fn start_opening(
     core: &Rc<Core>,
     image: &Arc<MetadataImage>,
@@ -456,7 +455,7 @@ async fn open_with_retries(
     }
 }
 
-/// What recovery did not find.
+/// Logs what recovery found missing.
 fn log_missing(partition: &TopicPartition, report: &RecoveryReport) {
     if report.lost_checkpoint {
         logging::warn!(

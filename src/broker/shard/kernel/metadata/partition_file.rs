@@ -1,4 +1,4 @@
-//! Reads `partition.metadata`, which says whose partition a directory holds.
+//! Reads `partition.metadata`, which identifies the topic of a partition's directory.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use ringlog_storage::log::PARTITION_METADATA;
 
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;
 
-/// Whether a partition's directory is not there, or says that it holds another one.
+/// Returns whether a partition's directory is missing or belongs to another partition.
 pub(in crate::shard) async fn is_of_another(
     disk: &Disk,
     path: &Path,
@@ -22,12 +22,12 @@ pub(in crate::shard) async fn is_of_another(
     if disk.list_dir(path).await.is_err() {
         return true;
     }
-    // What cannot be read says nothing.
+    // An unreadable file proves nothing.
     let found = identify(disk, path, name).await.unwrap_or_default();
     found.is_some_and(|found| found != partition)
 }
 
-/// The partition that a directory says it holds; `None` when it says none.
+/// Returns the partition that a directory identifies itself as, if any.
 pub(in crate::shard) async fn identify(
     disk: &Disk,
     directory: &Path,
@@ -44,8 +44,8 @@ pub(in crate::shard) async fn identify(
     }))
 }
 
-/// The text in which a directory says which topic it is of; `None` when there is none: a dead
-/// process may not have come to it, and then there is nothing in the log.
+/// Reads a directory's `partition.metadata`. Returns `None` if it is missing: a process may have
+/// crashed before writing it, in which case the log is empty.
 pub(in crate::shard) async fn read_metadata(
     disk: &Disk,
     directory: &Path,
@@ -58,7 +58,7 @@ pub(in crate::shard) async fn read_metadata(
     }
 }
 
-/// Topic and number of the partition that a directory is named after; not the metadata's own.
+/// Parses a directory name into topic and partition index. Returns `None` for the metadata log.
 pub(in crate::shard) fn parse_partition(name: &str) -> Option<(&str, PartitionIndex)> {
     let (topic, partition) = name.rsplit_once('-')?;
     let partition = partition.parse().ok()?;

@@ -1,8 +1,8 @@
-//! Ids for new idempotent producers: each shard has a block of them from the controller.
+//! Allocates IDs for new idempotent producers. Each shard gets a block of them from the controller.
 //!
 //! # Non-obvious
-//! - Nobody polls the answer of a client that does not read those before it. So a block is fetched
-//!   by a task of the shard, and who waits for it holds nothing that others wait for.
+//! - A response future is not polled while its client leaves earlier responses unread. A separate
+//!   task therefore fetches each block, and a waiting request holds nothing that others need.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -13,9 +13,9 @@ use ringlog_runtime::io::{OneshotSender, oneshot};
 
 use crate::shard::kernel::core::Shard;
 
-/// The ids that a shard has left, and who waits for more.
+/// A shard's remaining IDs, and the requests that wait for more.
 ///
-/// **Invariant:** while somebody waits there are none left, and one task fetches some.
+/// **Invariant:** while a request waits, no IDs are left and exactly one task is fetching a block.
 #[derive(Default)]
 pub(in crate::shard) struct ProducerIds {
     left: RefCell<Range<ProducerId>>,
@@ -24,7 +24,7 @@ pub(in crate::shard) struct ProducerIds {
 }
 
 impl Shard {
-    /// An id that no producer has had.
+    /// Returns an ID that no producer has had.
     pub(crate) async fn allocate_producer_id(&self) -> Result<ProducerId, KafkaErrorCode> {
         let ids = &self.core.metadata.producer_ids;
         if let Some(id) = ids.left.borrow_mut().next() {
@@ -41,8 +41,8 @@ impl Shard {
             .unwrap_or(Err(KafkaErrorCode::KAFKA_STORAGE_ERROR))
     }
 
-    /// Until nobody waits. Those who come meanwhile share the block, since each costs a flush, and
-    /// its error.
+    /// Fetches blocks until no request waits. Each block costs a flush, so requests that arrive
+    /// meanwhile share the block or its error.
     async fn fetch_producer_ids(self) {
         let ids = &self.core.metadata.producer_ids;
         while !ids.waiting.borrow().is_empty() {
@@ -69,7 +69,8 @@ impl Shard {
         let now = self.core.reactor.wall_clock();
         let request = ControllerRequest::AllocateProducerIds(now);
         let reply = self.control(request).await;
-        // Not COORDINATOR_NOT_AVAILABLE: Kafka's producer would look for that of no transaction.
+        // With COORDINATOR_NOT_AVAILABLE, Kafka's producer would look for a transaction coordinator
+        // although it has no transactional ID.
         match reply.ok_or(KafkaErrorCode::KAFKA_STORAGE_ERROR)?? {
             ControllerResponse::AllocateProducerIds(block) => {
                 block.map(|block| block.first..block.first + block.count)

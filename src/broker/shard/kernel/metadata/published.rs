@@ -1,4 +1,4 @@
-//! What the broker says of its metadata.
+//! The metadata that the broker shows to clients.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -8,10 +8,9 @@ use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig};
 use super::created_replicas::CreatedReplicas;
 use super::log_work::LogWork;
 
-/// What clients are told, the same on all shards at every moment: else a client that asks two
-/// shards would see a change go back. A shard has a new image a little earlier: once it is here,
-/// all serve by it. Shard 0 writes, who describes something reads; the requests for records have
-/// their shard's own image.
+/// The metadata for clients. All shards share it, because a client that asks two shards must not
+/// see a change reverted. Shard 0 publishes an image only once all shards serve by it. Requests
+/// that describe the cluster read it, whereas requests for records use their shard's own image.
 #[derive(Clone)]
 pub(in crate::shard) struct Published {
     now: Arc<RwLock<Metadata>>,
@@ -51,7 +50,7 @@ impl Published {
         self.metadata().image
     }
 
-    /// The broker's settings, with what the image says of them.
+    /// Returns the broker's settings, with the image's overrides.
     pub(in crate::shard) fn settings(&self) -> Arc<DynamicBrokerConfig> {
         self.metadata().settings
     }

@@ -13,7 +13,7 @@ pub(super) enum Creation {
     Pending,
     /// The log has existed, and may have taken records.
     Done,
-    /// A startup could not tell whether the log has existed.
+    /// A startup could not determine whether the log has existed.
     Unknown,
 }
 

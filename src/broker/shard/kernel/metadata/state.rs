@@ -124,12 +124,12 @@ impl TopicView {
 }
 
 impl Shard {
-    /// The metadata that all shards have made true, the same on each of them.
+    /// Returns the latest image that all shards have applied. It is the same on every shard.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.core.metadata.published.image()
     }
 
-    /// The broker's settings by that metadata.
+    /// Returns the broker's settings as of the published image.
     pub fn broker_settings(&self) -> Arc<DynamicBrokerConfig> {
         self.core.metadata.published.settings()
     }
@@ -192,15 +192,16 @@ impl Shard {
             .is_some()
     }
 
-    /// Who leads a partition, and under which epoch.
+    /// Returns a partition's leader and leader epoch.
     pub fn leader_of(&self, partition: TopicIdPartition) -> Option<(NodeId, LeaderEpoch)> {
         let image = self.core.metadata.image.borrow();
         let partition = image.partition(partition)?;
         Some((partition.leader, partition.leader_epoch))
     }
 
-    /// Epoch of the finalized features: grows with each broker registration, as does the log that
-    /// holds both. Other brokers rely on it being the broker epoch, to identify this process.
+    /// Returns the epoch of the finalized features. It grows with each broker registration, like
+    /// the log that holds both. Other brokers rely on it being the broker epoch, to identify this
+    /// process.
     pub fn finalized_features_epoch(&self) -> i64 {
         let image = self.core.metadata.image.borrow();
         image

@@ -66,7 +66,7 @@ const NEW_LEADER_TIME: Duration = Duration::from_secs(5);
 /// A retriable error and its message.
 pub(in crate::shard) type Rejection = (KafkaErrorCode, &'static str);
 
-/// Who appends a batch.
+/// The source of an appended batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::shard) enum Origin {
     /// A Produce request, which times out at `deadline`.
@@ -87,7 +87,7 @@ impl Origin {
 
 /// Receives the progress of appended batches. It must not append from these calls.
 pub(in crate::shard) trait Completion {
-    /// Returns when a Produce request left its connection's shard, which tells requests apart.
+    /// Returns when a Produce request left its connection's shard, which identifies the request.
     fn sent_at(&self) -> Option<Monotonic> {
         None
     }
@@ -157,12 +157,12 @@ impl<'a> BatchRef<'a> {
     }
 }
 
-/// A batch to append, and who waits for it.
+/// A batch to append, and the completion that waits for it.
 pub(in crate::shard) struct Append<'a> {
     pub(in crate::shard) batch: BatchRef<'a>,
     pub(in crate::shard) origin: Origin,
     pub(in crate::shard) completion: Rc<dyn Completion>,
-    /// Tells the batches of one completion apart.
+    /// Distinguishes the batches of one completion.
     pub(in crate::shard) slot: usize,
 }
 
@@ -234,18 +234,19 @@ impl Core {
         may_skip_a_batch.then_some(NEW_LEADER)
     }
 
-    /// Whether the disk of a partition owes more than all requests in flight can be, those of all
-    /// shards: then some have timed out, whose batches are held still. Another would not be in time
-    /// either, and without this a disk that hangs would let those that come again and again take
-    /// all memory.
+    /// Returns whether a partition's disk has more pending writes than the in-flight requests of
+    /// all shards can account for. Some requests have then timed out while their batches are still
+    /// in memory. A new one would time out too, and retries against a hung disk would use up all
+    /// memory.
     ///
-    /// A disk that hangs is given nothing more while it owes anything: whoever writes to others as
-    /// well would wait for it each time until the time of the request is up. What it owes shows
-    /// when it goes on.
+    /// A hung disk gets no more batches while it has any pending write. Otherwise every request
+    /// that also writes to other disks would wait until its timeout. The pending writes complete
+    /// when the disk recovers.
     pub(in crate::shard) fn has_too_much_unwritten(&self, replica: &Replica) -> bool {
         let log = replica.log();
         if !log.takes_batches() {
-            // Its disk is full or has failed, and owes what it does for good: the leader says so.
+            // The disk is full or has failed, so its pending writes never complete. The leader
+            // returns that error.
             return false;
         }
         let own_max = self.config.shard_request_memory_bytes as u64;

@@ -1,5 +1,5 @@
-//! Records that a client deletes: the start of the log moves, durably. What lies below it goes with
-//! the next round of retention.
+//! DeleteRecords durably advances the log start offset. The next round of retention removes the
+//! segments below it.
 
 use std::future::Future;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! What the shards know of their logs, for those who administrate: sizes and producers.
+//! Describes the sizes and producers of logs for admin requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -13,19 +13,19 @@ use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::directories::LogDirState;
 
-/// A log and what it takes.
+/// A log and its size.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogSize {
     pub partition: TopicPartition,
-    /// The place in `log.dirs` of the directory that it is in.
+    /// The index of the log's directory in `log.dirs`.
     pub directory: usize,
-    /// Of its records, bytes.
+    /// The size of the records, in bytes.
     pub size: u64,
-    /// By how much its end is behind the high watermark: 0 for a leader.
+    /// How far the log end offset lags the high watermark; 0 for a leader.
     pub offset_lag: Offset,
 }
 
-/// A log directory with what lies in it.
+/// A log directory and its logs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedLogDir {
     pub state: LogDirState,
@@ -35,12 +35,12 @@ pub struct DescribedLogDir {
 /// The replicas of tiered topics.
 pub(crate) type RemoteLogs = BTreeMap<TopicPartition, RemoteLog>;
 
-/// Of one partition: its producers, or why it is not served.
+/// A partition's producers, or the reason why it is not served.
 pub(in crate::shard) type Producers = Result<Vec<ProducerEntry>, KafkaErrorCode>;
 
 impl Shard {
-    /// The log directories in the order of `log.dirs`, with all logs of the broker (`None`) or with
-    /// those of these partitions that are here. `None` when the broker stops.
+    /// Describes the log directories in the order of `log.dirs`, with the local logs of the `asked`
+    /// partitions, or all logs for `None`. Yields `None` if the broker stops.
     pub fn describe_log_dirs(
         &self,
         asked: Option<BTreeSet<TopicIdPartition>>,
@@ -81,7 +81,7 @@ impl Shard {
         }
     }
 
-    /// The producers of each of these partitions, in their order. `None` when the broker stops.
+    /// Yields the producers of each partition, in order, or `None` if the broker stops.
     pub(crate) fn query_producers(
         &self,
         partitions: Vec<TopicIdPartition>,

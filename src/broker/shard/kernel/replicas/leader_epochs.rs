@@ -1,4 +1,4 @@
-//! Where leader epochs ended, on the shard that owns the partitions.
+//! Looks up the end offsets of leader epochs, on the shard that owns the partitions.
 
 use std::future::Future;
 use std::rc::Rc;
@@ -9,12 +9,12 @@ use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::items::EpochEndItem;
 
-/// The largest epoch of a log that is not above the one that was asked for, and where it ended;
-/// `None` when the log knows of no such.
+/// The log's largest epoch that is not above the requested one, and its end offset; `None` if the
+/// log has no such epoch.
 pub type EpochEnd = Option<(LeaderEpoch, Offset)>;
 
 impl Shard {
-    /// One answer an item, in their order. `None` when the broker stops.
+    /// Yields one result per item, in order, or `None` if the broker stops.
     pub(crate) fn query_epoch_ends(
         &self,
         items: Vec<EpochEndItem>,

@@ -1,4 +1,4 @@
-//! Offsets by time, on the shard that owns the partitions.
+//! Looks up offsets by timestamp, on the shard that owns the partitions.
 
 use std::future::Future;
 use std::rc::Rc;
@@ -26,7 +26,7 @@ pub(crate) struct OffsetQuery {
 }
 
 impl Shard {
-    /// One answer an item, in their order. `None` when the broker stops.
+    /// Yields one result per item, in order, or `None` if the broker stops.
     pub(crate) fn look_up_offsets(
         &self,
         items: Vec<ListOffsetsItem>,
@@ -150,9 +150,9 @@ async fn list_one(core: &Rc<Core>, query: &OffsetQuery) -> Result<OffsetResult, 
     }
 }
 
-/// The first record below `end` that is not earlier than a time; without one, the latest record.
-/// REQUEST_TIMED_OUT where the disk hangs, as from Kafka when its tiered storage is late
-/// (KIP-1075): clients ask again, and have the offsets of other partitions.
+/// Returns the first record below `end` at or after `timestamp`, or without one, the record with
+/// the largest timestamp. Fails with REQUEST_TIMED_OUT if the disk hangs, as Kafka does for slow
+/// tiered storage (KIP-1075): clients retry, and still get the offsets of other partitions.
 async fn look_up(
     core: &Core,
     log: &Log,

@@ -1,4 +1,4 @@
-//! Appending, on the shard that owns the partitions and on the one that waits for the answers.
+//! The produce path, on the shards that own the partitions and on the one that awaits the results.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -21,17 +21,17 @@ use super::transactional_batch::TransactionalBatch;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 
-/// A request waits at least so long for its leader's own disk, whatever its timeout: Kafka's
-/// timeout is for the other replicas, and what the leader's flush takes is not counted there.
+/// A request waits at least this long for the leader's own disk, whatever its timeout. In Kafka,
+/// the timeout covers only the other replicas, not the leader's flush.
 pub(super) const OWN_DISK_TIME_MIN: Duration = Duration::from_secs(1);
 
-/// A batch that is a smaller part of its request is copied.
+/// A batch is copied if it is smaller than its request's size divided by this.
 const SLICES_OF_REQUEST_MAX: usize = 128;
 
 /// The state of more partitions would displace that of the first from the CPU's caches.
 const PREFETCHED_COUNT_MAX: usize = 32;
 
-/// What an owner gets of a request.
+/// One owner's part of a request.
 struct Part {
     entries: Vec<ProduceEntry>,
     frame: Bytes,
@@ -50,7 +50,7 @@ pub(crate) struct Produced {
 
 impl Produced {
     fn merge(&mut self, part: Produced) {
-        // The stages of the owner that replied last are the request's.
+        // The request reports the stage times of the owner that replied last.
         if part.clock.last_lap_at() >= self.clock.last_lap_at() {
             self.clock = part.clock;
         }
@@ -62,7 +62,7 @@ impl Produced {
     }
 }
 
-/// The part of a Produce request that one shard owns, until all of it is answered.
+/// The part of a Produce request that one shard owns, until all its entries have results.
 pub(super) struct ProduceCall {
     to: RefCell<Option<ReplyTo<Produced>>>,
     sent_at: Monotonic,
@@ -320,9 +320,9 @@ impl Shard {
         parts
     }
 
-    /// An owner that gets fewer bytes of a request than this gets copies: a slice keeps the whole
-    /// request in memory for as long as the tail of its log has it, and the tail's budget counts
-    /// only the slice. Where most of a request was refused all get copies.
+    /// Returns the size below which an owner gets copies instead of slices of the request. A slice
+    /// keeps the whole request in memory while it is in the tail cache, whose budget counts only
+    /// the slice. If most of the request was rejected, all owners get copies.
     fn part_min(&self, accepted_size: usize, frame_size: usize) -> usize {
         match accepted_size < frame_size / 2 {
             true => usize::MAX,
@@ -396,7 +396,7 @@ fn start(core: &Rc<Core>, to: ReplyTo<Produced>, part: Part) {
     }
 }
 
-/// Steps the machines of the partitions whose logs have come further.
+/// Steps the state machines of the partitions whose logs have made progress.
 pub(in crate::shard) async fn step_progressed(core: Rc<Core>) {
     let mut progressed = Vec::new();
     loop {
@@ -415,7 +415,7 @@ pub(in crate::shard) async fn step_progressed(core: Rc<Core>) {
     }
 }
 
-/// The partition is deleted: whoever waits for it is told.
+/// Fails the requests that wait for a deleted partition.
 pub(in crate::shard) fn retire(core: &Core, replica: &Replica) {
     replica.step(core, Event::Deleted);
     replica.withdraw(core);

@@ -28,13 +28,13 @@ const SURVEY_INTERVAL: Duration = Duration::from_millis(250);
 /// Above the budget, the heaviest creators together get one ID in this time.
 const HEAVY_ID_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What all shards of a node share.
+/// The usage that all shards of a node share.
 pub(in crate::shard) type ProducerUsage = Arc<Mutex<Usage>>;
 
 #[derive(Default)]
 pub(in crate::shard) struct Usage {
     size: usize,
-    /// Since the last survey.
+    /// Requests since the last measurement of all shards.
     request_count: usize,
     next_survey_at: Monotonic,
     next_heavy_id_at: Monotonic,

@@ -1,5 +1,5 @@
-//! Idempotent producers that have been silent for too long are forgotten
-//! (`producer.id.expiration.ms`), on the shard that owns the partitions.
+//! Expires idempotent producers that have been idle for `producer.id.expiration.ms`, on the shard
+//! that owns the partitions.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use ringlog_base::metrics::ShardCounter;
 use super::replica::Replica;
 use crate::shard::kernel::core::Core;
 
-/// Looks at this shard's partitions every `producer.id.expiration.check.interval.ms`, until the
+/// Checks this shard's partitions every `producer.id.expiration.check.interval.ms`, until the
 /// broker stops.
 pub(in crate::shard) async fn run(core: Rc<Core>) {
     let interval = core.config.producer_id_expiration_check_interval;
@@ -24,7 +24,7 @@ async fn look(core: &Core) {
     for replica in replicas {
         let expiration = expiration(core);
         let (now, wall_clock) = (core.reactor.now(), core.reactor.wall_clock());
-        // The state is given back before anybody else has a turn.
+        // The borrow of the state must end before this task yields.
         let forgotten_count = {
             let mut state = replica.log().state();
             if state.producers.is_near_limit() {
@@ -41,7 +41,7 @@ async fn look(core: &Core) {
     }
 }
 
-/// As it is now: it may change while the broker runs.
+/// Returns the current value, which can change at runtime.
 fn expiration(core: &Core) -> Duration {
     let dynamic = core.dynamic();
     let expiration_ms = dynamic.settings().number("producer.id.expiration.ms");

@@ -1,8 +1,8 @@
-//! Producers whose first batch was refused for a while, and that may have sent more behind it.
+//! Tracks producers whose first batch was rejected temporarily, and that may have sent later ones.
 //!
-//! A partition takes a producer that it does not know with any sequence: its earlier batches may
-//! have been deleted. Were one batch refused and the next one taken, the first would be out of
-//! order for ever, and its records lost.
+//! A partition accepts any sequence from an unknown producer, because its earlier batches may have
+//! been deleted. If one batch were rejected and the next accepted, every retry of the first would
+//! be out of order, and its records would be lost.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -10,10 +10,11 @@ use std::collections::VecDeque;
 use ringlog_base::batch::Producer;
 use ringlog_formats::log_state::ProducerState;
 
-/// Of one partition. More forget the oldest: most of its batches have come by then.
+/// The limit per partition. Beyond it the oldest producer is forgotten, because most of its batches
+/// have arrived by then.
 const REFUSED_PRODUCERS_MAX: usize = 256;
 
-/// The first batch that was refused of each, oldest first.
+/// The first rejected batch of each producer, oldest first.
 #[derive(Default)]
 pub(in crate::shard) struct RefusedProducers(RefCell<VecDeque<Producer>>);
 
@@ -47,8 +48,8 @@ impl RefusedProducers {
     }
 }
 
-/// Whether a batch comes after another one of its producer. Under a new epoch that begins anew, and
-/// behind the largest sequence comes 0.
+/// Returns whether a batch comes after another one of its producer. Sequences restart in a new
+/// epoch, and wrap to 0 after the largest.
 fn is_behind(first: &Producer, producer: &Producer) -> bool {
     let distance = producer.base_sequence.wrapping_sub(first.base_sequence) & i32::MAX;
     (first.id, first.epoch) == (producer.id, producer.epoch)

@@ -67,10 +67,10 @@ pub(in crate::shard) struct ReplicaState {
     pub(super) leader: RefCell<Leader>,
     pub(in crate::shard) role: Role,
     pub(in crate::shard) refused_producers: RefusedProducers,
-    /// When the machine wants [`Event::Timer`].
+    /// When the state machine is due for [`Event::Timer`].
     timer: Cell<Option<Monotonic>>,
-    /// Where the log started when a round of retention last looked: no segment at or behind it goes
-    /// before the directory's file has a start that is not below.
+    /// The log start offset at the last round of retention. No segment at or after it is deleted
+    /// until the directory's checkpoint file has a start offset that covers the segment.
     pub(in crate::shard) noted_start: Cell<Offset>,
     pub(super) blocked_retention: BlockedRetention,
     pub(in crate::shard) fetched_deliveries: FetchedDeliveries,
@@ -98,7 +98,7 @@ pub(in crate::shard) struct Replica {
     pub(super) transaction_gate: RefCell<Gate>,
     /// The follower whose fetch the leader is counting at this moment.
     pub(super) fetching_follower: Cell<Option<NodeId>>,
-    /// Whether it stands in the shard's list of logs that have come further.
+    /// Whether the replica is in the shard's list of logs that have made progress.
     pub(in crate::shard) is_noted: Cell<bool>,
     /// A retention step is running, possibly from an earlier round.
     pub(in crate::shard) is_in_retention: Cell<bool>,
@@ -243,7 +243,7 @@ impl Replica {
         core.wake_watchers(self);
     }
 
-    /// Appends a batch and remembers who waits for it.
+    /// Appends a batch and registers its completion.
     pub(super) fn append(&self, core: &Core, append: Append<'_>) {
         let Append {
             batch,
@@ -288,8 +288,8 @@ impl Replica {
         }
     }
 
-    /// Tells the machine that the log appends nothing any more, before a task of its own does: its
-    /// state must not get ahead of the log.
+    /// Notifies the state machine that the log accepts no more appends, without waiting for the
+    /// log's task to do so. The machine's state must not get ahead of the log.
     fn log_ended(&self, core: &Core) {
         match self.log.is_closed() {
             true => self.step(core, Event::Resign),
@@ -297,7 +297,7 @@ impl Replica {
         }
     }
 
-    /// Tells the machine how far the log has come.
+    /// Reports the log's progress to the state machine.
     pub(in crate::shard) fn log_progressed(&self, core: &Core) {
         if !self.log.takes_batches() {
             core.replication.log_ended.notify_all();
@@ -417,7 +417,7 @@ impl Replica {
 
     fn carry_out(&self, core: &Core, effect: LeaderEffect, batch: Option<(Ticket, BatchRef<'_>)>) {
         match effect {
-            // The log writes the checkpoint of its epochs by itself.
+            // The log writes its leader epoch checkpoint itself.
             LeaderEffect::EpochStarted { .. } => {}
             LeaderEffect::Append {
                 ticket,
@@ -502,7 +502,7 @@ impl Replica {
         self.recipients.borrow().count()
     }
 
-    /// Gives the machine its timer if it is due.
+    /// Fires the state machine's timer if it is due.
     pub(in crate::shard) fn fire_timer(&self, core: &Core, now: Monotonic) {
         if self.state.timer.get().is_some_and(|at| at <= now) {
             self.state.timer.set(None);
@@ -526,7 +526,7 @@ impl Replica {
         self.read_bound(Isolation::ReadUncommitted)
     }
 
-    /// What a fetch is told before anything is read: bounds, or why it may not read.
+    /// Returns the result of a fetch before anything is read: the partition's offsets, or an error.
     pub(in crate::shard) fn fetch_bounds(&self, item: &PartitionQuery) -> PartitionRead {
         let leader = self.state.leader.borrow();
         let state = self.log.state();
@@ -547,7 +547,7 @@ impl Replica {
         let checked = leader.fetch_bound(item.fetch_offset, Isolation::ReadUncommitted, &state);
         match checked {
             Ok(_) => bounds,
-            // Kafka leaves the offsets out of an error's answer.
+            // Kafka omits the offsets from an error response.
             Err(error) => PartitionRead::failed(error),
         }
     }
@@ -565,9 +565,9 @@ impl Replica {
     }
 }
 
-/// Where the reader's log parts from ours, if it does (KIP-595), as Kafka's
-/// `Partition.readRecords`: `OFFSET_OUT_OF_RANGE` where the log does not know of the reader's
-/// epoch, and below the log's start in any case.
+/// Returns where the reader's log diverges from this one, if it does (KIP-595). Like Kafka's
+/// `Partition.readRecords`, fails with `OFFSET_OUT_OF_RANGE` if the log does not know the reader's
+/// epoch, or if the fetch offset is below the log start offset.
 pub(in crate::shard) fn divergence(
     item: &PartitionQuery,
     state: &LogState,
@@ -586,7 +586,7 @@ pub(in crate::shard) fn divergence(
     Ok(diverges.then_some(DivergingEpoch { epoch, end_offset }))
 }
 
-/// Whether a step that was given a batch has taken it without appending it.
+/// Returns whether the state machine has accepted a batch without appending it.
 fn is_duplicate(effects: &[LeaderEffect]) -> bool {
     !effects.iter().any(|effect| match effect {
         LeaderEffect::Append { .. } => true,

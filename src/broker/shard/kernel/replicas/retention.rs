@@ -1,4 +1,4 @@
-//! Retention in the background: shard 0 keeps the time, every shard looks after its own logs.
+//! Background retention. Shard 0 schedules the rounds, and each shard handles its own logs.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,18 +11,18 @@ use super::replica::Replica;
 use crate::shard::kernel::calls::ShardMoves;
 use crate::shard::kernel::core::Core;
 
-/// The first round comes no later than this after the start (Kafka's `log.initial.task.delay.ms`).
+/// The first round comes no later than this after startup (Kafka's `log.initial.task.delay.ms`).
 const FIRST_ROUND: Duration = Duration::from_secs(30);
 
 /// The time between rounds while disk space is low.
 const LOW_SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Logs of a shard whose starts move at the same time, in each directory.
+/// The most logs per shard and directory whose start offsets are advanced concurrently.
 const LOGS_AT_ONCE_MAX: usize = 32;
 
-/// On shard 0: a round every `log.retention.check.interval.ms`, until the broker stops. Each log
-/// directory, named by its place in `log.dirs`, has rounds of its own: a disk that hangs must not
-/// let the others fill up.
+/// On shard 0: runs a round every `log.retention.check.interval.ms`, until the broker stops.
+/// `directory` is an index in `log.dirs`. Each directory has its own rounds, so that a hung disk
+/// does not let the others fill up.
 pub(in crate::shard) async fn run(core: Rc<Core>, directory: usize) {
     let interval = core.config.log_retention_check_interval;
     pause(&core, directory, interval.min(FIRST_ROUND)).await;
@@ -43,8 +43,8 @@ async fn pause(core: &Core, directory: usize, time: Duration) {
     core.reactor.timeout(time, low).await;
 }
 
-/// First the starts of the logs move, in their own checkpoints and in the directory's file, and
-/// only then does anything go. `false` when the broker stops.
+/// Advances the log start offsets, persists them in the logs' checkpoints and the directory's file,
+/// and only then deletes segments. Returns `false` if the broker stops.
 async fn round(core: &Rc<Core>, directory: usize) -> bool {
     core.check_clock();
     let mut moved_count = 0;
@@ -67,9 +67,9 @@ async fn round(core: &Rc<Core>, directory: usize) -> bool {
     true
 }
 
-/// Moves the starts of this shard's logs in a directory; how many have moved since the last round,
-/// those that a client has moved among them. One that is written fast takes its time: its
-/// checkpoint waits for what is being sealed. The others do not wait for it.
+/// Advances the start offsets of this shard's logs in a directory. Returns how many have moved
+/// since the last round, including by DeleteRecords. The logs run concurrently, because the
+/// checkpoint of a busy log waits for the segments that are being sealed.
 pub(in crate::shard) async fn apply(core: &Rc<Core>, directory: usize) -> usize {
     let turns = Semaphore::new(LOGS_AT_ONCE_MAX);
     let mut applying = Vec::new();
@@ -116,7 +116,7 @@ async fn expire(core: Rc<Core>, replica: Rc<Replica>) -> Result<(), LogError> {
 
 pub(in crate::shard) async fn drop_old_segments(core: &Core, directory: usize) {
     for replica in replicas(core, directory) {
-        // The start may have moved since: the directory's file does not say so yet.
+        // The start offset may have advanced since, but the directory's file does not have it yet.
         let noted_start = replica.state.noted_start.get();
         let log = replica.log().clone();
         let step = async move {
@@ -163,7 +163,7 @@ fn replicas(core: &Core, directory: usize) -> Vec<Rc<Replica>> {
     in_it.cloned().collect()
 }
 
-/// A log that is deleted or stopped meanwhile, or whose directory has failed, needs no words.
+/// Logs an error, unless the log was deleted or stopped, or its directory is full or has failed.
 fn report(replica: &Replica, error: &LogError) {
     if !matches!(
         error,

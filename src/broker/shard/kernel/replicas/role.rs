@@ -357,7 +357,7 @@ impl Replica {
         }
     }
 
-    /// Tells idle consumers and followers that the log start offset has risen.
+    /// Notifies idle consumers and followers that the log start offset has risen.
     pub(in crate::shard) fn log_start_moved(&self, core: &Core) {
         core.wake_watchers(self);
         self.outgoing_lanes.wake();

@@ -207,7 +207,7 @@ impl Core {
         self.replicas.open.borrow().get(partition).cloned()
     }
 
-    /// The partition, or why this shard does not serve it to clients.
+    /// Returns the replica, or the reason why this shard does not serve it to clients.
     pub(in crate::shard) fn serving(
         &self,
         partition: &TopicIdPartition,
@@ -230,13 +230,14 @@ impl Core {
             } else if self.image().partition(*partition).is_some() {
                 KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
             } else {
-                // It was deleted after the request had found it.
+                // The partition was deleted after the request had looked it up.
                 KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             }
         })
     }
 
-    /// Called from the log's own task: the machine steps in the shard's.
+    /// Called from the log's task. Queues the partition, so that the shard's task steps its state
+    /// machine.
     pub(in crate::shard) fn note_progress(&self, partition: TopicIdPartition) {
         if self
             .replica(&partition)

@@ -218,7 +218,7 @@ impl Followed {
             .is_some_and(|[older, _]| older.1 <= end)
     }
 
-    /// Returns whether it is far behind, and its partition takes writes without it. A degraded
+    /// Returns whether the replica lags far, and its partition takes writes without it. A degraded
     /// replica is exempt, because it must show that it can keep up.
     fn copies_backlog(&self, core: &Core) -> bool {
         let follower = self.replica.state.role.follower();

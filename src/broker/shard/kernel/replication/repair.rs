@@ -34,7 +34,7 @@ pub(super) struct Repairs {
     unusable: Partitions,
     /// Replicas with a copy in quarantine that goes when they are in sync.
     rebuilding: Partitions,
-    /// Unusable replicas whose operator has been told that they are not rebuilt.
+    /// Unusable replicas for which the log already says that they are not rebuilt.
     told: Partitions,
     added: Notify,
     reported: Notify,
@@ -140,8 +140,9 @@ impl Core {
         let is_in_sync = isr.contains(&node_id);
         let is_electable =
             is_in_sync || extra.elr.contains(&node_id) || extra.last_known_elr.contains(&node_id);
-        // Recovery cannot tell a torn write from corruption of acknowledged records. An ELR member
-        // is unverified after a crash, so a comparison with another complete log exposes that.
+        // Recovery cannot distinguish a torn write from corruption of acknowledged records. An ELR
+        // member is unverified after a crash, so a comparison with another complete log exposes
+        // that.
         let has_witness = !is_in_sync && isr.iter().chain(&extra.elr).any(|id| *id != node_id);
         let is_cut = report.dropped_bytes > 0 && !has_witness;
         if is_electable && report.created && !self.is_running() {

@@ -42,7 +42,7 @@ pub enum BrokenReplication {
     AcknowledgesBeforeIsr,
     /// A follower of a power-safe topic acknowledges before its flush.
     ReportsBeforeFlush,
-    /// A leader takes what it has pushed to be stored.
+    /// A leader treats pushed records as stored.
     CountsPushedAsStored,
     /// A mirror continues after its source has truncated.
     MirrorTrustsSource,

@@ -131,8 +131,8 @@ impl Throttle {
         Arc::strong_count(&self.0) > 1
     }
 
-    /// Reserves up to `size_max` bytes, or returns how long to wait. Concurrent transfers thus take
-    /// turns instead of adding up to a burst.
+    /// Reserves up to `size_max` bytes, or returns how long to wait. Concurrent transfers thus
+    /// alternate instead of adding up to a burst.
     fn reserve(
         &self,
         now: Monotonic,

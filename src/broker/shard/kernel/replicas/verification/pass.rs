@@ -1,7 +1,7 @@
 //! A verification pass over one log directory, without I/O.
 //!
-//! The pass fixes its logs and their ends when it begins. The logs then take turns, one segment
-//! each, so neither a large log nor a growing one keeps the pass from the others.
+//! The pass fixes its logs and their ends when it begins. It then verifies one segment of each log
+//! in rotation, so neither a large log nor a growing one keeps the pass from the others.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -36,7 +36,7 @@ impl Clocks {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Outcome {
     InsideSegment,
-    /// The log is moving to another shard, and keeps its turn.
+    /// The log is moving to another shard, and stays the current log.
     Moving,
     EndOfSegment,
     /// The segment was skipped after an I/O error.
@@ -50,7 +50,7 @@ pub(super) struct Pass {
     verified_since: Uptime,
     began_at: Uptime,
     has_skipped: bool,
-    /// The first has the turn. Empty once the pass has ended.
+    /// The first is the current log. Empty once the pass has ended.
     logs: VecDeque<UnverifiedRange>,
 }
 

@@ -67,7 +67,7 @@ impl Progress {
         self.pass.borrow()
     }
 
-    /// Returns the log that has the turn.
+    /// Returns the log that is being verified.
     pub(super) fn current(&self) -> Option<UnverifiedRange> {
         self.pass().current().cloned()
     }

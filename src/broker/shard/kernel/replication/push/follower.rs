@@ -25,7 +25,7 @@ use crate::shard::kernel::replication::response::{self, ApplyError};
 #[derive(Default)]
 pub(in crate::shard) struct IncomingLanes {
     open: RefCell<BTreeMap<(StreamId, LaneId), Rc<Lane>>>,
-    /// Messages for sockets on other shards. Those of one turn leave together.
+    /// Messages for sockets on other shards. Those of one iteration leave together.
     unsent: RefCell<BTreeMap<StreamId, Unsent>>,
     has_unsent: Notify,
 }

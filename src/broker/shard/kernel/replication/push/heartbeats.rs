@@ -60,7 +60,7 @@ pub(super) struct Heartbeats {
     /// Set on the leader of an adaptive stream.
     probes: Option<Probes>,
     is_quiet: bool,
-    /// The leader speaks first, so that it reads the response to its greeting alone.
+    /// The leader sends first, so that it reads the response to its greeting alone.
     may_send: bool,
     /// `None` while the leader of a quiet stream expects nothing.
     silent_since: Option<Monotonic>,

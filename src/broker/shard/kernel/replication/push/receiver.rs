@@ -90,7 +90,7 @@ impl Shard {
         if !core.is_cluster() || !core.replication.config.pushes {
             return Ok(None);
         }
-        // Without an authorizer, only the listener tells brokers from clients.
+        // Without an authorizer, only the listener distinguishes brokers from clients.
         if !listener.eq_ignore_ascii_case(&core.replication.config.inter_broker_listener) {
             return Err(KafkaErrorCode::LISTENER_NOT_FOUND);
         }

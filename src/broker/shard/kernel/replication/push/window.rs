@@ -1,7 +1,8 @@
 //! Leases the windows of a follower's streams from one pool.
 //!
-//! A stream always has its floor, so no stream waits for a lease. The leader requests more as it
-//! needs it, and renews the lease in each heartbeat interval. A renewal can shrink the window.
+//! A stream always has its minimum window, so no stream waits for a lease. The leader requests more
+//! as it needs it, and renews the lease in each heartbeat interval. A renewal can shrink the
+//! window.
 //!
 //! **Invariant:** bytes return to the pool only when the leader has confirmed that it no longer
 //! uses them, or the stream has ended.
@@ -10,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use ringlog_base::protocol::replication_stream::WindowRequest;
 
-/// The floors take one of this many parts of the budget, and the pool has the rest.
+/// The minimum windows share the budget divided by this, and the pool has the rest.
 pub(super) const FLOOR_DIVISOR: u32 = 4;
 
 /// A leader wants this many times its unstored bytes, because a lane may use only half of a window.
@@ -23,7 +24,7 @@ pub(in crate::shard) struct WindowPool(Arc<Mutex<Leased>>);
 #[derive(Default)]
 struct Leased {
     size: usize,
-    /// The streams that want more than their floor.
+    /// The streams that want more than their minimum window.
     borrower_count: usize,
 }
 
@@ -39,7 +40,7 @@ pub(super) struct WindowLimits {
 pub(super) struct Lease {
     pool: WindowPool,
     limits: WindowLimits,
-    /// Bytes above the floor.
+    /// Bytes above the minimum window.
     size: usize,
     is_borrower: bool,
 }

@@ -157,7 +157,7 @@ impl Receiver {
 }
 
 impl Stream {
-    /// Takes over the partitions' moves that this shard has applied before the stream arrived.
+    /// Adopts the partitions' moves that this shard has applied before the stream arrived.
     fn update_owners(&self, core: &Core) {
         let image = core.image();
         for (partition, owner) in self.owners.borrow_mut().values_mut() {

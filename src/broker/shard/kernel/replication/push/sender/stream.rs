@@ -250,7 +250,7 @@ impl Outgoing {
             .min(replication.config.replica_lag_time_max);
         let stride =
             patience.as_millis() as u64 / REFRESH_COUNT_MIN / u64::from(heartbeat_ms(&self.core));
-        // Responses to probes are too rare for the lanes to take turns.
+        // Responses to probes are too rare to rotate among the lanes.
         let is_quiet = sender.socket.heartbeats.borrow().is_quiet();
         let is_rare = self.was_quiet.replace(is_quiet) || is_quiet;
         let stride = if is_rare { 1 } else { stride.max(1) };
