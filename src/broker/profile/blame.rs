@@ -73,7 +73,7 @@ impl Part {
     }
 }
 
-/// What is known about a finished request.
+/// The measurements of a finished request.
 pub(super) struct Evidence<'a> {
     pub(super) clock: &'a StageClock,
     pub(super) shard: ShardId,

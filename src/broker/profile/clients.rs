@@ -1,4 +1,5 @@
-//! What clients report about themselves (KIP-714), and whether they cause their own delay.
+//! The metrics that clients report about themselves (KIP-714), and whether clients cause their own
+//! delay.
 
 use ringlog_base::types::Timestamp;
 use serde::{Deserialize, Serialize};

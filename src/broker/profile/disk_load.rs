@@ -1,4 +1,5 @@
-//! Tells a disk that the broker keeps busy from one that is slow, by its operations during a wait.
+//! Distinguishes a disk that the broker keeps busy from one that is slow, by its operations during
+//! a wait.
 //!
 //! A busy disk has a queue, completes operations steadily, and does more than it does without a
 //! queue. A slow disk lacks at least one of these signs.

@@ -17,7 +17,7 @@ const SHARE_MIN: f64 = 0.1;
 pub struct Finding {
     #[serde(flatten)]
     pub origin: Origin,
-    /// Of the examined waits' time, from 0 to 1.
+    /// The share of the examined waits' time, from 0 to 1.
     pub share: f64,
     /// The examined waits of which it is the main cause.
     pub count: usize,

@@ -46,14 +46,14 @@ struct Disks {
 pub(super) struct Merged {
     pub(super) kind: EventKind,
     pub(super) work: Option<Work>,
-    /// For what concerns only one shard.
+    /// Set if only one shard is affected.
     pub(super) shard: Option<ShardId>,
     pub(super) span: Range<Monotonic>,
     pub(super) count: u32,
     pub(super) size: u64,
 }
 
-/// What all shards have recorded around a request.
+/// The events that all shards have recorded around a request.
 pub(super) struct Scene {
     /// In the order of their ends.
     events: Vec<(ShardId, Event)>,

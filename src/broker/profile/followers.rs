@@ -20,7 +20,7 @@ const DISTANCE_MS_MAX: u64 = 2000;
 const WRITES_PER_REQUEST: u64 = 4;
 const DELAY_US_MAX: u64 = 1_000_000;
 
-/// What delayed each broker of a cluster as a follower.
+/// The causes that delayed each broker of a cluster as a follower.
 #[derive(Clone, Debug)]
 pub struct Followers(BTreeMap<NodeId, Option<Vec<FollowerDelay>>>);
 

@@ -54,7 +54,7 @@ impl Reporter<'_> {
             {
                 part.cause = Cause::BacklogRead;
             }
-            // The process's reads cannot be told apart by disk.
+            // The process's reads cannot be attributed to a disk.
             Cause::SlowFlush | Cause::SlowWrite
                 if part.load.is_none()
                     && self.disks.len() == 1

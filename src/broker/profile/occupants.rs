@@ -21,7 +21,7 @@ const FLOOD_US_MIN: u64 = 200_000;
 /// A run explains a wait if it took this fraction of it.
 const RUNS_PER_WAIT_MAX: u64 = 4;
 
-/// What a shard has run for.
+/// The work that a shard has run.
 #[derive(Clone, Copy)]
 pub(crate) enum Run<'a> {
     Request {

@@ -75,7 +75,7 @@ pub(crate) struct Client {
     peer: SocketAddr,
     connection: Closer,
     losses: Losses,
-    /// Of the latest request.
+    /// The client ID of the latest request.
     id: RefCell<Arc<str>>,
     /// When the previous response was sent.
     responded_at: Cell<Monotonic>,

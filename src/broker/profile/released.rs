@@ -5,7 +5,7 @@ use ringlog_base::metrics;
 
 macro_rules! subset {
     ($($variant:ident,)*) => {
-        /// What the broker does something for.
+        /// The purpose of an activity of the broker.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum Work {
             $($variant,)*

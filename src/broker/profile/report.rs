@@ -26,7 +26,7 @@ pub struct SlowRequests {
     /// The latest telemetry of the clients that sent any to this broker in the same time.
     #[serde(default)]
     pub clients: Vec<ClientReport>,
-    /// Of Produce and Fetch. Empty if requests are selected by topic or client.
+    /// The percentiles of Produce and Fetch. Empty if requests are selected by topic or client.
     #[serde(default)]
     pub percentiles: Vec<Percentile>,
     /// The broker is kept out of its ISRs because it is slow.
@@ -57,7 +57,7 @@ pub struct Event {
     /// `read`, `write` or `flush` of a disk; `task` for background work with its waits; `running`,
     /// `off_cpu` or `absent` for a shard.
     pub kind: String,
-    /// What it was for, as in [`Origin::work`].
+    /// The work that it served, as in [`Origin::work`].
     pub work: Option<String>,
     pub shard: Option<usize>,
     /// Its start, from the request's arrival.
@@ -144,7 +144,7 @@ impl SlowRequest {
     }
 }
 
-/// A cause and its place.
+/// A cause and its location.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Origin {
@@ -358,7 +358,7 @@ pub struct Profile {
     /// The latest telemetry of the clients that sent any to this broker in the same time.
     #[serde(default)]
     pub clients: Vec<ClientReport>,
-    /// Of Produce and Fetch.
+    /// The percentiles of Produce and Fetch.
     #[serde(default)]
     pub percentiles: Vec<Percentile>,
     /// `None` from an older broker.

@@ -60,8 +60,8 @@ pub struct Verdict {
     pub spread: Option<Spread>,
     /// The main cause of a fault, or else of a slow median or a wide tail. `None` if all is calm.
     pub alarm: Option<Finding>,
-    /// The resource that requests queued for, which only a window can tell. It takes precedence
-    /// over the causes of their waits.
+    /// The resource that requests queued for, which only a window can determine. It takes
+    /// precedence over the causes of their waits.
     pub limit: Option<Limit>,
 }
 
@@ -251,7 +251,7 @@ impl Verdict {
     /// A shorter wait occurs in a healthy cluster.
     pub const FAULT_US: u64 = 100_000;
 
-    /// Returns the answer as sentences, one for each line. They can contain a client's ID.
+    /// Returns the verdict as sentences, one for each line. They can contain a client's ID.
     pub fn lines(&self) -> Vec<String> {
         if let Some(Limit { text, advice, .. }) = &self.limit {
             let lines = [

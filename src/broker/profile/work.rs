@@ -1,4 +1,4 @@
-//! What to say about the broker's own work when it has caused a delay.
+//! Descriptions and advice for delays that the broker's own work has caused.
 
 use ringlog_base::metrics::Work;
 use ringlog_base::protocol::Api;
@@ -41,7 +41,7 @@ impl Origin {
         self.work.as_deref().map(work_text)
     }
 
-    /// Names the cause without its place.
+    /// Names the cause without its location.
     pub fn title(&self) -> String {
         match (self.cause, self.occupant()) {
             (cause, None) => cause.to_string(),

@@ -1,4 +1,4 @@
-//! Accepting connections and handing them out.
+//! Accepts connections and assigns them to shards.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -20,14 +20,14 @@ use crate::shard::{Incoming, Shard};
 /// How long accepting pauses after an error that will not go away at once (EMFILE, ENFILE, ...).
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);
 
-/// How often a place is looked for while there are `max.connections`.
+/// How often the acceptor checks for a free slot while `max.connections` is reached.
 const PLACE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long the queue of the kernel is still emptied at a stop: closing a listener resets what was
-/// not accepted.
+/// How long an accept waits while the kernel's queue is drained at shutdown. Closing a listener
+/// resets the connections that were not accepted.
 const FINAL_ACCEPT_WAIT: Duration = Duration::from_millis(1);
 
-/// Connections that are still taken from one listener's queue at a stop; so many fit into it.
+/// The most connections accepted from one listener at shutdown, which is its queue's capacity.
 const FINAL_ACCEPT_COUNT_MAX: usize = 1024;
 
 /// Connections above their quota that one listener holds open. Further ones are closed at once.
@@ -39,14 +39,14 @@ const WAITING_COUNT_MAX: usize = 1024;
 /// The shortest time between two warnings about connection quotas.
 const THROTTLE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Addresses with a limit of their own, the names of the configuration looked up.
+/// The addresses that have their own connection limit, with configured host names resolved.
 pub(super) type IpLimits = BTreeMap<IpAddr, usize>;
 
 /// Accepts on one of shard 0's listeners.
 pub(super) struct Acceptor {
     pub(super) reactor: Reactor,
     pub(super) listener: Listener,
-    /// Its place in `listeners`.
+    /// The listener's index in `listeners`.
     pub(super) index: usize,
     /// A separate inter-broker listener is exempt from `max.connections` and connection quotas.
     pub(super) is_for_brokers: bool,
@@ -57,11 +57,11 @@ pub(super) struct Acceptor {
     pub(super) rate: ConnectionRate,
     /// One permit for each throttled connection that is held open.
     pub(super) throttled: Semaphore,
-    /// What the listeners have in common.
+    /// Shared by all listeners.
     pub(super) descriptors: Rc<DescriptorShare>,
     pub(super) watchdog: Option<Watchdog>,
     pub(super) waiting: Waiting,
-    /// What is not said again until it has ended.
+    /// Conditions that are not logged again until they have ended.
     pub(super) told: Told,
 }
 
@@ -72,7 +72,7 @@ pub(super) struct Waiting {
     added: Notify,
 }
 
-/// What was said in the log.
+/// The conditions that have been logged.
 #[derive(Default)]
 pub(super) struct Told {
     is_full: Cell<bool>,
@@ -83,8 +83,8 @@ pub(super) struct Told {
 }
 
 impl Acceptor {
-    /// Accepts until dropped. While there are `max.connections`, new ones wait in the kernel's
-    /// queue, as with Kafka (`ConnectionQuotas`), or else in [`Waiting`].
+    /// Accepts connections until dropped. At `max.connections`, new ones wait in the kernel's
+    /// queue, as in Kafka (`ConnectionQuotas`), or else in [`Waiting`].
     pub(super) async fn run(self: Rc<Self>) {
         let accepting = future::or(self.admit_waiting(), self.accept());
         future::or(self.rate.run(), accepting).await;
@@ -156,7 +156,7 @@ impl Acceptor {
         }
     }
 
-    /// Hands out what the kernel still has queued.
+    /// Assigns the connections that are still queued to shards.
     pub(super) async fn drain(&self) {
         for accepted in self.waiting.queue.take() {
             self.place(accepted);
@@ -203,7 +203,7 @@ impl Acceptor {
         self.told.lacks_descriptors.set(false);
     }
 
-    /// As it is set now: it may change while the broker runs.
+    /// Returns the current value of a limit, which can change at runtime.
     fn limit(&self, name: &str) -> usize {
         let limit = self.shard.broker_settings().settings().number(name);
         usize::try_from(limit).unwrap_or(0)
@@ -241,7 +241,7 @@ impl Acceptor {
             }
             watchdog.watch(&mut accepted);
         }
-        // One that is gone already is found out by its shard.
+        // The shard detects a connection that is already closed.
         let Some(peer) = accepted.peer_address() else {
             return;
         };

@@ -1,4 +1,4 @@
-//! An answer on its way out, and the memory that it may pin.
+//! A response that is being sent, and the memory that it may pin.
 //!
 //! # Non-obvious
 //! - A response holds only the records that the shard's budget for responses has granted. The rest
@@ -21,7 +21,7 @@ use super::node::Node;
 use super::response_memory::{Reservation, WINDOW_SIZE_MAX, WINDOW_SIZE_MIN};
 use crate::shard::{DeferredRange, DeferredRecords, RangeChunk, RangeQuery, ResidentRecords};
 
-/// A part of an answer.
+/// A part of a response.
 enum Piece {
     Bytes(Bytes),
     Range(DeferredRange),
@@ -34,11 +34,11 @@ impl Piece {
     }
 }
 
-/// An answer as pieces in order; none where the protocol has no answer.
+/// A response as a sequence of parts. It is empty if the protocol requires no response.
 #[derive(Default)]
 pub(super) struct Answer {
     pieces: VecDeque<Piece>,
-    /// For the records among the pieces.
+    /// The memory reserved for the records in `pieces`.
     memory: Vec<Reservation>,
     is_for_follower: bool,
 }
@@ -106,7 +106,7 @@ impl Answer {
         }
     }
 
-    /// Puts another answer behind this one.
+    /// Appends another response to this one.
     pub(super) fn append(&mut self, mut other: Answer) {
         self.pieces.append(&mut other.pieces);
         self.memory.append(&mut other.memory);
@@ -141,7 +141,7 @@ impl Answer {
         }
     }
 
-    /// Bytes at the front that are there already.
+    /// Returns the size of the leading parts that are already in memory.
     pub(super) fn ready_size(&self) -> usize {
         let ready = self.pieces.iter().map_while(|piece| match piece {
             Piece::Bytes(bytes) => Some(bytes.len()),
@@ -150,7 +150,8 @@ impl Answer {
         ready.sum()
     }
 
-    /// Bytes that it holds beside records, which are charged to the budget for answers.
+    /// Returns the bytes that the response holds, except records, which count against the response
+    /// memory.
     pub(super) fn size_beside_records(&self) -> usize {
         let there = self.pieces.iter().map(|piece| match piece {
             Piece::Bytes(bytes) => bytes.len(),
@@ -167,14 +168,14 @@ impl Answer {
         !self.pieces.iter().all(is_ready)
     }
 
-    /// Takes what is to be sent next; `None` at the end.
+    /// Takes the next window to send, or returns `None` at the end.
     pub(super) async fn next_window(&mut self, node: &Node) -> Result<Option<Window>, CloseReason> {
         if self.pieces.is_empty() {
             return Ok(None);
         }
         let ready = self.take_ready();
         if let Some(Piece::File(file)) = self.pieces.pop_front_if(|piece| piece.is_file()) {
-            // Later pieces may hold records, so the charge stays with the response.
+            // Later parts may hold records, so the charge stays with the response.
             return Ok(Some(Window {
                 pieces: ready,
                 file: Some(file),
@@ -232,7 +233,7 @@ impl Answer {
         })
     }
 
-    /// What the next window is best to hold, bytes.
+    /// Returns the preferred size of the next window, in bytes.
     fn window_size(&self, node: &Node) -> usize {
         let preferred_size = match self.pieces.front() {
             Some(Piece::Range(deferred)) => deferred.preferred_size,
@@ -252,8 +253,8 @@ impl Answer {
         ready
     }
 
-    /// What was read takes the place of its ranges. Behind the first range that was not read to its
-    /// end everything waits for the next window.
+    /// Replaces ranges with the bytes that were read. Everything after the first incompletely read
+    /// range waits for the next window.
     fn fill(
         &mut self,
         slots: Vec<Piece>,
@@ -287,10 +288,10 @@ impl Answer {
     }
 }
 
-/// What is sent at once; its memory is given back when it is dropped.
+/// The bytes of one send. Dropping it releases their memory.
 pub(super) struct Window {
     pub(super) pieces: Vec<Bytes>,
-    /// Its slice is sent after the pieces, and it then goes to [`Answer::continue_after`].
+    /// Its slice is sent after `pieces`, and it then goes to [`Answer::continue_after`].
     pub(super) file: Option<Box<ResidentRecords>>,
     _memory: Vec<Reservation>,
 }

@@ -142,7 +142,7 @@ impl Call {
     }
 
     /// Returns the bit field of the operations that the client may perform (KIP-430). As in Kafka,
-    /// a client that may not describe the cluster is told of no cluster operations.
+    /// a client that may not describe the cluster gets no cluster operations.
     pub(super) fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
         if resource == Resource::Cluster && !self.is_permitted(AclOperation::Describe, resource) {
             return 0;

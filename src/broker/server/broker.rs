@@ -1,4 +1,4 @@
-//! The broker of this machine: one thread a core.
+//! Runs a broker on this machine, with one thread per core.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, mpsc};
@@ -17,16 +17,16 @@ use super::shard_body::{BrokerPlan, run_shard};
 use crate::profile::{Profile, ProfileError, WindowId};
 use crate::shard::{LogDirState, ShardError, StartupProgress};
 
-/// How long shards may take to hand out their metrics; they need some milliseconds.
+/// The time limit for collecting the shards' metrics, which normally takes a few milliseconds.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A broker that does not start says in one sentence why, and what to do.
+/// A startup failure. Its message states the cause and the remedy in one sentence.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The machine lacks something: memory lock limit, descriptors, io_uring.
+    /// The host lacks a resource, such as lockable memory, file descriptors or io_uring.
     #[error("{0}")]
     Machine(String),
-    /// Directories, logs, addresses.
+    /// A log directory, a log or an address cannot be used.
     #[error(transparent)]
     Shard(#[from] ShardError),
     /// A shard ended before the broker was ready.
@@ -34,25 +34,26 @@ pub enum StartError {
     Ended(String),
 }
 
-/// What a started broker says of itself.
+/// Information about a started broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerInfo {
-    /// What its first listener is bound to, with the real port.
+    /// The address that the first listener is bound to, with the actual port.
     pub address: SocketAddr,
     /// All listeners, by name.
     pub listeners: Vec<(String, SocketAddr)>,
     pub cluster_id: String,
     pub shard_count: usize,
     pub partition_count: usize,
-    /// Where the broker's own pages are, if anywhere.
+    /// The address of the broker's monitoring pages, if it serves them.
     pub metrics_address: Option<SocketAddr>,
     /// In the order of `log.dirs`.
     pub log_dirs: Vec<LogDirState>,
-    /// Lines that an operator should see at start: filesystem, journal, write cache.
+    /// Lines to show the operator at startup, about the file system, its journal and the write
+    /// cache.
     pub disk: Vec<String>,
 }
 
-/// A running broker. It runs until [`Broker::stop`]; dropping the handle lets it run.
+/// A running broker. It runs until [`Broker::stop`], even if this handle is dropped.
 pub struct Broker {
     info: BrokerInfo,
     memory: MemoryBudget,
@@ -165,7 +166,7 @@ impl Broker {
         self.memory
     }
 
-    /// The metrics of all shards together, as they are now; `None` when the broker has stopped.
+    /// Returns the current metrics, summed over all shards, or `None` if the broker has stopped.
     pub fn snapshot(&self) -> Option<Snapshot> {
         let (sender, answer) = mpsc::channel();
         self.snapshot_requests.put(EmbeddedCall::Snapshot(sender));
@@ -201,7 +202,8 @@ impl Broker {
         })
     }
 
-    /// Stops accepting, answers what was read, flushes, writes the marker of a clean stop.
+    /// Stops accepting connections, responds to the requests already read, flushes the logs and
+    /// writes the clean shutdown marker.
     pub fn stop(self) -> Result<(), StartError> {
         self.stop.set();
         self.wait()

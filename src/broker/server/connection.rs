@@ -1,19 +1,19 @@
 //! One connection: a reader that hands requests to the dispatcher, and a writer that sends the
-//! answers in the order of the requests.
+//! responses in the order of the requests.
 //!
 //! # Non-obvious
-//! - The reader goes on with the next request as soon as this one's messages to other shards are
-//!   enqueued; it never waits for an answer. Order of effects is kept by the mesh (FIFO), order of
-//!   answers by the queue between reader and writer.
-//! - Memory for a frame is taken from the shard's budget before the frame is read, that for its
-//!   answer before it is handled. What the answer does not need is given back when it is there, the
-//!   rest when it has been sent.
-//! - While others wait for memory, a connection that holds much of it must go on: what it sends has
-//!   to come at a pace that brings it in time, its long polls end, and it takes its answers at such
-//!   a pace.
-//! - Who has ended its side of the stream has gone, as for Kafka: what it wanted to read is not
-//!   waited for, or a disk that hangs would keep each connection of a client that comes again and
-//!   again. What has begun to change something goes on.
+//! - The reader continues with the next request as soon as the current one's messages to other
+//!   shards are enqueued, and never waits for a response. The FIFO mesh keeps effects in order, and
+//!   the queue between reader and writer keeps responses in order.
+//! - Memory for a frame is reserved from the shard's budget before the frame is read, and memory
+//!   for its response before it is handled. The excess is released when the response is ready, and
+//!   the rest when it has been sent.
+//! - While other connections wait for memory, one that holds much of it must make progress: its
+//!   request must arrive fast enough to meet its deadline, its long polls end, and its client must
+//!   read responses at the same rate.
+//! - As in Kafka, a client that has closed its half of the stream counts as disconnected. Its reads
+//!   are cancelled, because a hung disk would otherwise keep every connection of a reconnecting
+//!   client open. Requests that have begun to change state continue.
 
 mod writer;
 
@@ -45,23 +45,23 @@ use super::request_memory::{Part, RequestMemory, RequestPermit};
 use super::session::{GREETING_SIZE_MAX, Phase, Session};
 use crate::profile::Client;
 
-/// Requests of one connection that were read and not yet answered.
+/// The most requests of one connection that were read and still await their response.
 const REQUESTS_IN_FLIGHT_MAX: usize = 128;
 
-/// A request that began to arrive must have arrived whole after this time, and a large one after
-/// the time that it takes at [`REQUEST_RATE_MIN`] more.
+/// A request must be complete this long after its first bytes, plus the time that its size takes at
+/// [`REQUEST_RATE_MIN`].
 pub(super) const REQUEST_ARRIVAL_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Bytes a second.
+/// In bytes per second.
 const REQUEST_RATE_MIN: u32 = 1 << 20;
 
-/// While others wait for memory, a request that holds some goes when it is so far behind the pace
-/// at which it would just be there in time. One that will be is let through, however slow: to close
-/// it would only bring it back, from its beginning.
+/// While others wait for memory, a connection is closed if its request lags this far behind the
+/// rate that just meets its deadline. A slow request that will meet it is left alone, because the
+/// client would only send it again from the beginning.
 const STALLED_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// While others wait for memory, a client goes that is so far behind with taking its answers. Over
-/// a slow network the kernel takes much at a time.
+/// While others wait for memory, a connection is closed if its client lags this far behind in
+/// reading responses. On a slow network, the kernel accepts data in large bursts.
 const UNREAD_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A connection that no task serves: it is new, or about to move, or has just moved.
@@ -91,7 +91,7 @@ impl Connection {
     }
 }
 
-/// What the reaper looks at, and how it ends a connection.
+/// The state that the reaper checks, and its means to close the connection.
 pub(super) struct ConnectionState {
     pub(super) peer: SocketAddr,
     pub(super) session: Rc<Session>,
@@ -101,13 +101,13 @@ pub(super) struct ConnectionState {
     pub(super) weight: RefCell<Weight>,
     closer: Closer,
     last_activity: Cell<Monotonic>,
-    /// When the request that has begun to arrive must be there; `None` between requests, and while
-    /// one waits for memory.
+    /// The deadline of the arriving request; `None` between requests, and while one waits for
+    /// memory.
     arrival_deadline: Cell<Option<Monotonic>>,
-    /// When more must have come of the request that is arriving, if others wait for its memory;
-    /// `None` when none has memory.
+    /// When the arriving request counts as stalled unless more of it arrives; `None` if it holds no
+    /// memory. Applies only while others wait for that memory.
     stalled_at: Cell<Option<Monotonic>>,
-    /// Where that memory is.
+    /// The part of the request memory that the arriving request uses.
     arriving_in: Cell<Part>,
     /// A request is arriving, or waits for memory.
     is_receiving: Cell<bool>,
@@ -121,33 +121,33 @@ pub(super) struct ConnectionState {
     is_client_gone: Cell<bool>,
     client_gone: Notify,
     stop_reading: Cell<bool>,
-    /// Requests that were read and whose answers are not sent yet.
+    /// Requests that were read and whose responses have not been sent.
     unanswered: Cell<usize>,
     /// Requests that were read after the last one that may wait long.
     count_since_poll: Cell<usize>,
     /// Something is being sent.
     is_sending: Cell<bool>,
     sent: SentBytes,
-    /// What had been sent when a send began or the reaper saw more of it sent, and when that was.
+    /// The bytes sent, and the time, when a send last began or the reaper last saw progress.
     seen_sent: Cell<(u64, Monotonic)>,
-    /// What had been sent at the reaper's last look, and how far the client was behind.
+    /// The bytes sent at the reaper's last check, and the client's lag at that time.
     pace: Cell<(u64, Duration)>,
 }
 
 /// Why a connection is to be closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Overdue {
-    /// A request began to arrive and did not go on.
+    /// A request did not arrive completely by its deadline.
     HalfRequest,
-    /// The same, earlier: others wait for its memory.
+    /// A request arrives too slowly while others wait for its memory.
     Stalled,
-    /// The client does not read its answers.
+    /// The client does not read its responses.
     Unread,
-    /// It reads them too slowly: others wait for their memory.
+    /// The client reads its responses too slowly while others wait for their memory.
     Slow,
     /// The client has not authenticated in time.
     Unauthenticated,
-    /// Nobody waits for anything.
+    /// The connection has been idle for too long.
     Idle,
 }
 
@@ -197,8 +197,8 @@ impl ConnectionState {
         }
     }
 
-    /// Why the connection should be closed now, if it should. Asked at each look of the reaper,
-    /// which says whether others wait for memory that this one holds.
+    /// Returns the reason to close the connection now, if any. The reaper calls this at each check,
+    /// and sets `is_in_the_way` if others wait for memory that this connection holds.
     pub(super) fn overdue(&self, node: &Node, is_in_the_way: bool) -> Option<Overdue> {
         let now = node.reactor.now();
         let behind = self.time_behind();
@@ -210,7 +210,7 @@ impl ConnectionState {
             return Some(Overdue::HalfRequest);
         }
         let is_stalled = self.stalled_at.get().is_some_and(|at| now > at);
-        // It holds memory for its frame, and no other yet.
+        // So far, the request holds only the memory for its frame.
         if is_stalled && node.request_memory.is_wanted(self.arriving_in.get()) {
             return Some(Overdue::Stalled);
         }
@@ -228,7 +228,7 @@ impl ConnectionState {
         is_idle.then_some(Overdue::Idle)
     }
 
-    /// How long the client has taken nothing of what is being sent.
+    /// Returns how long the current send has made no progress.
     fn unread_time(&self, now: Monotonic) -> Duration {
         let (seen, since) = self.seen_sent.get();
         let sent = self.sent.get();
@@ -239,18 +239,18 @@ impl ConnectionState {
         now.since(since)
     }
 
-    /// How far the client is behind with taking its answers. As many bytes as its requests hold are
-    /// to be taken in the time that one request of that size may take to arrive.
+    /// Returns how far the client lags in reading its responses. It must read as many bytes as its
+    /// requests hold within the time that a request of that size may take to arrive.
     fn time_behind(&self) -> Duration {
         let (seen, behind) = self.pace.get();
         let (sent, held) = (self.sent.get(), self.memory.held().max(1));
         let taken = (sent - seen) as f64 / held as f64;
         let caught_up = arrival_time_max(held).mul_f64(taken.min(1.0));
         let behind = match (self.is_sending.get(), self.unanswered.get()) {
-            // At most so much that who goes on after a long pause has soon made up for it.
+            // The cap lets a client that resumes after a long pause catch up soon.
             (true, _) => (behind + REAP_INTERVAL).min(UNREAD_TIME_MAX + REAP_INTERVAL),
             (false, 0) => Duration::ZERO,
-            // A long poll before the next answer makes up for nothing.
+            // A long poll before the next response does not reduce the lag.
             (false, _) => behind,
         };
         let behind = behind.saturating_sub(caught_up);
@@ -258,25 +258,26 @@ impl ConnectionState {
         behind
     }
 
-    /// How long nothing has come or gone.
+    /// Returns how long nothing has been received or sent.
     pub(super) fn quiet_time(&self, now: Monotonic) -> Duration {
         now.since(self.last_activity.get())
     }
 
-    /// The request that is arriving must be there in time.
+    /// Sets the deadline of the arriving request.
     fn expect_arrival(&self, now: Monotonic, size: usize) {
         self.arrival_deadline
             .set(Some(now + arrival_time_max(size)));
     }
 
-    /// So much has come of a request of `size` bytes that got its memory then.
+    /// Records that `come` bytes have arrived of a request of `size` bytes, which got its memory at
+    /// `admitted`.
     fn has_come(&self, admitted: Monotonic, come: usize, size: usize) {
         let share = arrival_time_max(size) * come as u32 / size.max(1) as u32;
         self.stalled_at
             .set(Some(admitted + STALLED_TIME_MAX + share));
     }
 
-    /// Answers what was read, reads nothing more, and then ends.
+    /// Stops reading. The connection closes after responding to the requests already read.
     pub(super) fn stop_reading(&self) {
         self.stop_reading.set(true);
         self.changed.notify_all();
@@ -292,7 +293,7 @@ impl ConnectionState {
         }
     }
 
-    /// Completes when the client has gone.
+    /// Completes when the client has disconnected.
     async fn gone<T>(&self) -> Result<T, CloseReason> {
         loop {
             let gone = self.client_gone.notified();
@@ -341,12 +342,12 @@ impl ConnectionState {
         self.changed.notify_all();
     }
 
-    /// Returns whether an unanswered request may wait long.
+    /// Returns whether a pending request may wait long.
     pub(super) fn has_long_poll(&self) -> bool {
         self.count_since_poll.get() < self.unanswered.get()
     }
 
-    /// Returns whether all requests are answered, and the connection will read another.
+    /// Returns whether all requests are complete, and the connection will read another.
     pub(super) fn is_between_requests(&self) -> bool {
         self.unanswered.get() == 0 && !self.stop_reading.get()
     }
@@ -466,7 +467,7 @@ async fn read_requests(
         {
             return Ok(Some(planned));
         }
-        // Who stops answers what it has read; half a request was not read.
+        // On shutdown, respond to complete requests and discard partial ones.
         let next = future::or(read_request(node, state, frames, reader), async {
             state.told_to_stop_reading().await;
             Ok(None)
@@ -521,7 +522,7 @@ async fn read_requests(
     }
 }
 
-/// A request as it came.
+/// A request that has been read but not decoded.
 struct Received {
     frame: Frame,
     memory: RequestPermit,
@@ -664,8 +665,8 @@ async fn budget_of<'a>(
     Ok((budget.unwrap_or(&node.request_memory), size))
 }
 
-/// Completes when the client has gone whose request of `size` bytes waits for memory. What it has
-/// sent to be stored is waited for all the same, if all of it is there.
+/// Completes if the client disconnects while its request of `size` bytes waits for memory. A
+/// Produce request that has fully arrived keeps waiting.
 async fn gone<T>(
     frames: &mut FrameBuffer,
     reader: &mut Reader,

@@ -1,5 +1,4 @@
-//! What the requests of one connection hold of their shard's memory, and what it does when others
-//! wait for that.
+//! Tracks the shard memory that one connection's requests hold, and releases it when others wait.
 //!
 //! Requests that wait for a hung disk can be *parked*: they stay in memory, but outside the budget.
 //! Their connection is admitted no further request until all of them have ended.
@@ -31,7 +30,7 @@ impl Held {
         self.0.iter().map(Cell::get).sum()
     }
 
-    /// Those for which others wait.
+    /// Returns the bytes held in parts that others wait for.
     fn wanted(&self, memory: &RequestMemory) -> usize {
         let wanted = PARTS.into_iter().filter(|&part| memory.is_wanted(part));
         wanted.map(|part| self.0[part as usize].get()).sum()
@@ -41,7 +40,7 @@ impl Held {
 /// Shared by a connection and its requests.
 #[derive(Default)]
 pub(super) struct ConnectionMemory {
-    /// Bytes for frames, and what requests and answers take beyond that.
+    /// Bytes for frames; `more` has the further bytes that requests and responses need.
     frames: Held,
     more: Held,
     wanted: Notify,
@@ -52,7 +51,7 @@ pub(super) struct ConnectionMemory {
 }
 
 impl ConnectionMemory {
-    /// Others wait for memory: what waits now for more to answer answers with what there is.
+    /// Makes long polls respond with the data that they have, because others wait for memory.
     pub(super) fn give_way(&self) {
         self.wanted.notify_all();
     }
@@ -85,18 +84,18 @@ impl ConnectionMemory {
         self.frames.total() + self.more.total()
     }
 
-    /// Bytes that it holds for which others wait who could use them.
+    /// Returns the bytes that the connection holds and that waiting requests could use.
     pub(super) fn in_the_way(&self, node: &Node) -> usize {
         self.frames.wanted(&node.request_memory) + self.more.wanted(&node.decoded_memory)
     }
 }
 
-/// What one request holds until it is answered, and of that what its answer takes until it is sent.
-/// Shared by its connection and its handler.
+/// The memory that a request holds until its response is ready. The part that the response needs is
+/// held until it is sent. Shared by the connection and the handler.
 pub(super) struct RequestCharge {
     connection: Rc<ConnectionMemory>,
     frame: RefCell<RequestPermit>,
-    /// For what the request and its answer take beyond the frame's size.
+    /// Memory that the request and its response need beyond the frame's size.
     more: RefCell<Vec<RequestPermit>>,
     /// The connection's next request.
     next: RefCell<Weak<RequestCharge>>,
@@ -158,8 +157,8 @@ impl RequestCharge {
         shrink(&mut self.frame.borrow_mut(), &self.connection.frames);
     }
 
-    /// Completes at the next [`ConnectionMemory::give_way`]. Who asks again at once waits again: a
-    /// client would else ask without a pause as long as memory is short.
+    /// Completes at the next [`ConnectionMemory::give_way`]. A request that follows at once waits
+    /// again; otherwise a client would poll in a tight loop while memory is short.
     pub(super) async fn wanted(&self) {
         self.connection.wanted.notified().await;
     }

@@ -1,4 +1,4 @@
-//! The connections of one shard: counted, reaped, drained.
+//! Counts, reaps and drains the connections of one shard.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -20,7 +20,7 @@ use super::peer_allowance::PeerAllowance;
 use super::request_memory::{RequestMemory, SMALL_REQUEST_SIZE_MAX};
 use crate::shard::ConnectionSample;
 
-/// How often the reaper looks.
+/// How often the reaper checks the connections.
 pub(super) const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// No connection moves to a shard that has this many more than the mean.
@@ -31,8 +31,8 @@ const MOVED_ABOVE_MEAN_MAX: usize = 4;
 /// ends if their memory is all that a waiting request lacks.
 const NEGLIGIBLE_SIZE_MAX: usize = 4 << 10;
 
-/// How many connections each shard has, and each address: the acceptors send a new one to the least
-/// loaded shard, and refuse one too many of an address.
+/// Connection counts per shard and per address. The acceptors use them to choose the least loaded
+/// shard and to enforce the per-address limit.
 #[derive(Clone)]
 pub(super) struct ConnectionCounts {
     counts: Arc<[AtomicUsize]>,
@@ -56,8 +56,8 @@ impl ConnectionCounts {
             .sum()
     }
 
-    /// Counts a connection from an address on the shard with the fewest (the first of several),
-    /// from when it is handed over; `None` if the address has as many as it may.
+    /// Counts a new connection on the first shard with the fewest, and returns that shard. Returns
+    /// `None` if the address has reached its limit.
     pub(super) fn add(&self, listener: usize, ip: IpAddr, of_ip_max: usize) -> Option<usize> {
         let mut by_ip = self.by_ip.lock().expect("no panic under this lock");
         let of_ip = by_ip.get(&ip).copied().unwrap_or(0);
@@ -172,8 +172,8 @@ impl Connections {
         })
     }
 
-    /// Lets every connection answer what it has read, waits until all have ended, and closes those
-    /// that have not after `deadline`.
+    /// Lets every connection respond to the requests that it has read, and waits until all have
+    /// ended. Closes those that remain after `deadline`.
     pub(super) async fn drain(&self, reactor: &Reactor, deadline: Duration) {
         self.inner.draining.set(true);
         self.inner.drain_begun.notify_all();
@@ -193,7 +193,7 @@ impl Connections {
         self.inner.draining.get()
     }
 
-    /// Completes when the broker stops: who waits for more answers with what there is.
+    /// Completes when the broker stops. Long polls then respond with the data that they have.
     pub(super) async fn stopping(&self) {
         loop {
             let begun = self.inner.drain_begun.notified();
@@ -204,8 +204,8 @@ impl Connections {
         }
     }
 
-    /// Whether somebody who waits for memory could go on if all those gave way who hold next to
-    /// nothing.
+    /// Returns whether a waiting request could proceed if all connections that hold a negligible
+    /// amount of memory released it.
     fn is_little_enough(&self, node: &Node) -> bool {
         let shortages = [&node.request_memory, &node.decoded_memory].map(RequestMemory::shortage);
         let open = self.inner.open.borrow();
@@ -227,12 +227,12 @@ impl Connections {
         }
     }
 
-    /// Closes connections that have been idle for too long, stopped in the middle of a request or
-    /// do not read their answers; the longest quiet first. While others wait for memory, who
-    /// stopped in the middle is given less time, and who holds much of it ends its long polls and
-    /// has to read at a pace; if that was not enough at the next look, who holds little does, too,
-    /// and who holds next to nothing if that is all that is missing. Each look also weighs the
-    /// connections.
+    /// Closes connections that are idle for too long, stall in a request or do not read their
+    /// responses, starting with the longest quiet. While requests wait for memory, stalled requests
+    /// get less time, and connections that hold much memory must end their long polls and read at a
+    /// minimum rate. If requests still wait at the next check, that also applies to connections
+    /// that hold little, and to those that hold a negligible amount if it would cover the shortage.
+    /// Each check also samples the connections' load.
     pub(super) async fn reap(&self, node: &Node) {
         let mut others_waited = false;
         while !self.inner.draining.get() {

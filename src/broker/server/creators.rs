@@ -34,7 +34,7 @@ const HALF_LIFE: Duration = Duration::from_secs(600);
 const HEAVY_COUNT_MIN: u64 = 16;
 const HEAVY_SHARE_DIVISOR: u64 = 8;
 
-/// What a client creates.
+/// The kind of resource that a client creates.
 #[derive(Clone, Copy)]
 pub(super) enum Creation {
     Producer,
@@ -45,7 +45,7 @@ pub(super) enum Creation {
 
 const CREATION_NAMES: [&str; 4] = ["producers", "transactional_ids", "groups", "handshakes"];
 
-/// What identifies a client.
+/// An attribute that identifies a client.
 #[derive(Clone, Copy)]
 pub(super) enum Attribute {
     User,

@@ -1,17 +1,17 @@
-//! Connections leave descriptors for files: a log that cannot open its next segment is a log
-//! directory that has failed, for good.
+//! Keeps connections from using the descriptors that files need. A log that cannot open its next
+//! segment fails its directory permanently.
 
 use std::cell::Cell;
 
 use ringlog_runtime::io::{Descriptors, Reactor};
 
-/// Connections are accepted without asking again, this many at most.
+/// The most connections that are accepted between two counts of the open descriptors.
 const GRANT_MAX: u64 = 64;
 
-/// How many connections may be accepted yet, known without asking the system for each.
+/// Tracks how many more connections may be accepted, without a system call for each.
 #[derive(Default)]
 pub(super) struct DescriptorShare {
-    /// May be accepted before it is asked again.
+    /// Connections that may be accepted before the descriptors are counted again.
     granted: Cell<u64>,
 }
 
@@ -20,7 +20,7 @@ impl DescriptorShare {
     pub(super) fn take(&self, reactor: &Reactor) -> bool {
         if self.granted.get() == 0 {
             let room = reactor.descriptors().map_or(u64::MAX, for_connections);
-            // Files take some meanwhile: half of the room at a time.
+            // Files use descriptors meanwhile, so grant only half of the free ones at a time.
             self.granted.set(room.div_ceil(2).min(GRANT_MAX));
         }
         let is_left = self.granted.get() > 0;

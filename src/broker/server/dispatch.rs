@@ -1,4 +1,4 @@
-//! From a frame to the handler of its API.
+//! Dispatches a frame to the handler of its API.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -39,19 +39,20 @@ const PACED_APIS: [Api; 3] = [
 /// Checking the lengths in this many of their bytes costs at most as much as decoding one element.
 const CHECKED_BYTES_PER_WORK: usize = 32;
 
-/// What a request may take beyond its size without being counted: nearly all do.
+/// Memory beyond a request's size is not counted up to this many bytes, which covers nearly all
+/// requests.
 const UNCOUNTED_SIZE_MAX: usize = 4 << 10;
 
-/// What it takes to answer one element of a request's arrays, bytes: some bytes that name a
-/// partition become what is found out of it, a structure of the answer, and its part of the frame.
+/// The bytes needed to respond to one element of a request's arrays. A few bytes that name a
+/// partition turn into a result, a response structure and a part of the response frame.
 const ELEMENT_ANSWER_SIZE: usize = 256;
 
 const PROBE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The answer to a request. It runs when all earlier requests of the connection are answered.
+/// Produces the response to a request. It runs after all earlier responses of the connection.
 ///
-/// **Invariant:** what makes a large answer does so in here, not before. A client that sends
-/// requests and reads nothing could else have a hundred of them in memory.
+/// **Invariant:** a large response is built in this future, not earlier. Otherwise a client that
+/// sends requests and reads nothing could keep a hundred of them in memory.
 pub(super) type ReplyFuture = Pin<Box<dyn Future<Output = Result<Answer, CloseReason>>>>;
 
 /// Why a connection is closed.
@@ -100,7 +101,7 @@ impl From<EncodeError> for CloseReason {
 }
 
 impl CloseReason {
-    /// Whether the client sent what cannot be understood.
+    /// Returns whether the client sent data that cannot be parsed.
     pub(super) fn is_malformed(&self) -> bool {
         matches!(
             self,
@@ -112,7 +113,7 @@ impl CloseReason {
         )
     }
 
-    /// The one line in the log. A peer that went away is no event.
+    /// Logs the reason in one line. A disconnect by the peer is logged only at debug level.
     pub(super) fn log(&self, node: &Node, peer: SocketAddr) {
         let warnings = node.connections.probe_warnings();
         match self {
@@ -143,19 +144,19 @@ pub(super) struct ProbeWarnings {
     next_tls_at: Cell<Monotonic>,
 }
 
-/// When a request came.
+/// The times of a request's arrival.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Arrival {
     pub(super) unread: Unread,
-    /// Its first bytes were there.
+    /// When its first bytes arrived.
     pub(super) began: Monotonic,
-    /// There was memory for it.
+    /// When it got its memory.
     pub(super) admitted: Monotonic,
-    /// Its last byte was there.
+    /// When its last byte arrived.
     pub(super) complete: Monotonic,
 }
 
-/// A request's stage clock, shared by those who handle it one after the other.
+/// A request's stage clock, shared by the successive stages of its handling.
 pub(super) type SharedClock = Rc<Cell<StageClock>>;
 
 /// A request on its way to its handler.
@@ -177,10 +178,11 @@ pub(super) struct QuotaState {
 }
 
 impl Call {
-    /// Takes memory for so many elements more than the request has itself, each of `size` bytes,
-    /// until it is answered; false if there is none.
+    /// Reserves memory for `element_count` elements of `size` bytes beyond the request's own, until
+    /// the response is ready. Returns `false` if that is not available.
     ///
-    /// **Invariant:** it does not wait: two that hold memory already could wait for each other.
+    /// **Invariant:** this does not wait, because two requests that already hold memory could
+    /// deadlock.
     pub(super) fn has_room_for(&self, element_count: usize, size: usize) -> bool {
         let size = element_count * (size + ELEMENT_ANSWER_SIZE);
         if size <= UNCOUNTED_SIZE_MAX {
@@ -191,7 +193,7 @@ impl Call {
         permit.map(|permit| self.charge.add(permit)).is_some()
     }
 
-    /// A stage of this request has ended.
+    /// Ends a stage of this request.
     pub(super) fn lap(&self, stage: RequestStage) {
         lap(&self.node, &self.clock, stage);
     }
@@ -206,7 +208,7 @@ impl Call {
     }
 }
 
-/// A stage of a request has ended on this shard.
+/// Ends a stage of a request on this shard.
 pub(super) fn lap(node: &Node, clock: &SharedClock, stage: RequestStage) {
     let mut running = clock.get();
     let now = node.reactor.now();
@@ -223,8 +225,8 @@ pub(super) struct Dispatched {
     pub(super) ordering: OrderingClass,
 }
 
-/// Parses the header, finds the handler and starts it. Who waits for memory ends when its client
-/// has `gone`.
+/// Parses the header and starts the request's handler. A wait for memory ends when `gone` reports
+/// that the client has disconnected.
 pub(super) async fn dispatch(
     node: &Rc<Node>,
     (session, client): (&Rc<Session>, &Client),
@@ -291,8 +293,8 @@ pub(super) async fn dispatch(
     }
 }
 
-/// Tells the recorder for how long a handler occupies the shard. For Produce and Fetch, the stages
-/// show that without further clock reads.
+/// Records how long a handler occupies the shard. For Produce and Fetch, the stages show that
+/// without further clock reads.
 #[inline]
 fn with_runs_recorded(
     node: &Rc<Node>,
@@ -316,7 +318,7 @@ fn with_runs_recorded(
     })
 }
 
-/// Waits for the turn to do `work` on a request of [`PACED_APIS`].
+/// Waits for permission to do `work` on a request of [`PACED_APIS`].
 async fn pace(node: &Node, api: Api, work: usize) {
     if PACED_APIS.contains(&api) {
         node.shard.pace_coordinator_message(work).await;
@@ -352,8 +354,8 @@ pub(super) fn malformed(header: &Header, error: MalformedFrame) -> CloseReason {
     }
 }
 
-/// Waits for the memory that it takes to decode and answer a request, where that is more than its
-/// frame is charged. What was sent to be stored waits also when its client has gone.
+/// Waits for the memory needed to decode a request and respond, beyond the charge for its frame. A
+/// Produce request keeps waiting even if its client has disconnected.
 async fn admit_answer(
     node: &Node,
     session: &Session,
@@ -395,7 +397,7 @@ fn start_clock(node: &Node, key: Api, arrival: Arrival) -> SharedClock {
     Rc::new(Cell::new(clock))
 }
 
-/// An answer that is known already.
+/// Wraps a response that is already complete.
 pub(super) fn ready(answer: impl Into<Answer>) -> ReplyFuture {
     Box::pin(std::future::ready(Ok(answer.into())))
 }

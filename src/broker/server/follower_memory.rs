@@ -11,8 +11,8 @@ use super::request_memory::RequestMemory;
 use super::session::Session;
 use crate::shard::REPLICA_CLIENT_ID;
 
-/// Bytes of each shard for followers' frames, and for decoding and answering them. A request for
-/// 50,000 partitions fits.
+/// Bytes of each shard for followers' frames, and for decoding and responding to them. A request
+/// for 50,000 partitions fits.
 const FRAMES_SIZE: usize = 4 << 20;
 const DECODED_SIZE: usize = 32 << 20;
 

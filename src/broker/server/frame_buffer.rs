@@ -1,9 +1,8 @@
-//! Reading frames from a connection, the large ones without copying what was read.
+//! Reads frames from a connection, without copying large ones.
 //!
 //! # Non-obvious
-//! - What the log keeps of a frame keeps all memory that the frame is in. A frame of 8 KiB in a
-//!   buffer that was made for [`READ_SIZE`] would cost the tail cache eight times what it is
-//!   charged; so it is copied.
+//! - A slice that the log keeps pins the frame's whole buffer. An 8 KiB frame in a buffer of
+//!   [`READ_SIZE`] would cost the tail cache eight times its charge, so it is copied.
 
 mod large;
 
@@ -14,13 +13,11 @@ use ringlog_storage::log::PREDICTED_SIZE_MIN;
 
 pub(super) use self::large::Destination;
 
-/// What is read at once at most as long as frames are small; several small requests then cost one
-/// read.
+/// The most bytes per read while frames are small, so that several small requests cost one read.
 const READ_SIZE: usize = 64 << 10;
 
-/// Frames above this size get memory of their own, exactly as large as they are: nothing of the
-/// next request lands behind them, and what the log keeps of them pins nothing else. It keeps
-/// nothing of smaller ones: the tail copies such batches.
+/// A larger frame gets its own buffer of the exact size, so that the slices that the log keeps pin
+/// nothing else, such as the next request. The tail cache copies the batches of smaller frames.
 const SHARED_FRAME_SIZE_MAX: usize = 4 << 10;
 
 /// A request without its size prefix.
@@ -71,15 +68,15 @@ impl FrameBuffer {
     /// Waits for the first bytes of the next frame; false at the end of the stream.
     pub(super) async fn begins(&mut self, reader: &mut Reader) -> std::io::Result<bool> {
         if self.buffer.is_empty() {
-            // Who is idle holds no buffer: the reader makes room for what has come.
+            // An idle connection holds no buffer; the reader allocates one when data arrives.
             (self.buffer, self.is_new) = (BytesMut::new(), true);
             return Ok(reader.read(&mut self.buffer, READ_SIZE).await? > 0);
         }
         Ok(true)
     }
 
-    /// Completes when the client has gone. Reads ahead for that, up to [`READ_SIZE`]: who has sent
-    /// more is still thought to be there.
+    /// Completes when the client has disconnected. Reads ahead up to [`READ_SIZE`] to detect that;
+    /// a client that has sent more is assumed to be connected.
     pub(super) async fn ended(&mut self, reader: &mut Reader) -> std::io::Error {
         while self.buffer.len() < READ_SIZE {
             let size_max = READ_SIZE - self.buffer.len();
@@ -121,7 +118,7 @@ impl FrameBuffer {
         Ok(&self.buffer[FRAME_PREFIX_SIZE..][..size])
     }
 
-    /// The same frame as [`FrameBuffer::frame`] would give, if all of it has been read.
+    /// Returns the frame that [`FrameBuffer::frame`] would, if it has been read completely.
     pub(super) fn whole(&self, size: usize) -> Option<&[u8]> {
         self.buffer.get(FRAME_PREFIX_SIZE..FRAME_PREFIX_SIZE + size)
     }
@@ -132,8 +129,8 @@ impl FrameBuffer {
         size >= PREDICTED_SIZE_MIN && key.is_none_or(|it| it == Api::Produce.code().to_be_bytes())
     }
 
-    /// The frame of `size` bytes behind the prefix that [`FrameBuffer::prefix`] returned. Tells
-    /// `went_on` how much of it is there whenever it waits for more.
+    /// Reads the frame of `size` bytes after the prefix that [`FrameBuffer::prefix`] returned.
+    /// Before each wait for more data, calls `went_on` with the bytes received so far.
     pub(super) async fn frame(
         &mut self,
         reader: &mut Reader,

@@ -1,4 +1,4 @@
-//! `listeners`: bound, and what clients are told of each.
+//! Binds the `listeners` and determines their advertised endpoints.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -12,8 +12,7 @@ use ringlog_settings::config::BrokerConfig;
 
 use crate::shard::ShardError;
 
-/// How long a port may still be in use: the sockets of a process that was killed can go a little
-/// later than the process.
+/// How long to wait for a port in use. The sockets of a killed process can outlive it briefly.
 pub(super) const PORT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 const PORT_RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -63,8 +62,8 @@ pub(super) fn listen_on_all(config: &BrokerConfig, bound: &[Listener]) -> Result
     Ok(())
 }
 
-/// Listens when `told` to, before the broker serves. Closes all connections if that lasts too long,
-/// and returns only on an error.
+/// Listens when `told` signals, before the broker serves. Closes all connections if that lasts too
+/// long, and returns only on an error.
 pub(super) async fn listen_early<T>(
     reactor: &Reactor,
     config: &BrokerConfig,
@@ -168,8 +167,8 @@ fn explain(error: std::io::Error) -> String {
     }
 }
 
-/// What clients are told of each listener: its advertised host and port, where these are empty or 0
-/// the machine's name and the port that was bound. `None` for one that is not advertised.
+/// Returns each listener's advertised endpoint, or `None` if it is not advertised. An empty host
+/// becomes the machine's name, and port 0 the bound port.
 pub(super) fn endpoints(
     reactor: &Reactor,
     config: &BrokerConfig,
@@ -196,7 +195,7 @@ pub(super) fn endpoints(
     endpoints.collect()
 }
 
-/// `max.connections.per.ip.overrides` with its names looked up.
+/// Returns `max.connections.per.ip.overrides` with its host names resolved.
 pub(super) async fn ip_overrides(
     reactor: &Reactor,
     config: &BrokerConfig,

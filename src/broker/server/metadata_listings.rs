@@ -1,5 +1,5 @@
 //! Keeps a crowd of clients that list many topics from occupying a shard: they share encoded
-//! Metadata responses, and take turns with the shard's other work.
+//! Metadata responses, and alternate with the shard's other work.
 //!
 //! **Invariant:** a response is reused only if the same bytes would be encoded again. Permissions
 //! are checked for every request, and their result is part of the key.

@@ -1,9 +1,9 @@
-//! The broker as its clients see it: listeners, connections, dispatch, one handler file an API.
+//! The client-facing server: listeners, connections, dispatch, and one handler file per API.
 //!
-//! Shard 0 accepts connections and hands each to the shard with the fewest. That shard reads
-//! its requests, asks the shards that own the partitions, and answers in order, until the
-//! connection ends or moves. [`Broker`] starts all shards on this machine;
-//! [`run_shard`] is what one shard does, on either side of [`ringlog_runtime::io`].
+//! Shard 0 accepts connections and hands each to the shard with the fewest. That shard reads its
+//! requests, asks the shards that own the partitions, and responds in order, until the connection
+//! ends or moves. [`Broker`] starts all shards on this machine; [`run_shard`] runs one shard, on
+//! either backend of [`ringlog_runtime::io`].
 
 mod acceptor;
 mod activity;

@@ -32,13 +32,13 @@ pub(super) enum EmbeddedCall {
     EndProfile(WindowId, mpsc::Sender<Result<Profile, ProfileError>>),
 }
 
-/// What the pages are made from. Lives on shard 0.
+/// The data source of the monitoring pages. It runs on shard 0.
 pub(super) struct Monitor {
     pub(super) reactor: Reactor,
     pub(super) shard: Shard,
     pub(super) config: Arc<BrokerConfig>,
     pub(super) cluster_id: Arc<str>,
-    /// What each listener is bound to.
+    /// The bound address of each listener.
     pub(super) bound: Vec<SocketAddr>,
     pub(super) endpoints: Arc<[Option<Endpoint>]>,
     pub(super) started: Monotonic,
@@ -49,7 +49,7 @@ pub(super) struct Monitor {
     pub(super) rendering: Semaphore,
 }
 
-/// Binds `metrics.listener`. One that was not asked for and cannot be had is gone without.
+/// Binds `metrics.listener`. Failure is an error only if the listener was configured explicitly.
 pub(super) async fn listen(
     reactor: &Reactor,
     wanted: Option<&MetricsListener>,
@@ -81,7 +81,7 @@ pub(super) async fn listen(
 }
 
 impl Monitor {
-    /// Answers other threads until dropped.
+    /// Serves calls from other threads until dropped.
     pub(super) async fn answer(self: Rc<Self>, requests: &SnapshotRequests) {
         loop {
             // A send fails only if the caller has stopped waiting.
@@ -191,7 +191,7 @@ impl Monitor {
     }
 }
 
-/// What `/status` says. Fields are added, not changed.
+/// The body of `/status`. Fields may be added, but never changed.
 #[derive(Serialize)]
 struct BrokerStatus<'a> {
     version: &'static str,
@@ -203,7 +203,7 @@ struct BrokerStatus<'a> {
     /// In the order of `log_dirs`.
     log_directories: Vec<LogDirStatus>,
     topics: usize,
-    /// In the order of their numbers.
+    /// Ordered by shard number.
     shards: Vec<ShardStatus>,
 }
 
@@ -211,16 +211,16 @@ struct BrokerStatus<'a> {
 struct ListenerStatus<'a> {
     name: &'a str,
     bound: String,
-    /// `null`: clients that come by it are told no address.
+    /// `null` if the listener is not advertised.
     advertised: Option<String>,
 }
 
 #[derive(Serialize)]
 struct LogDirStatus {
     path: String,
-    /// `null`: it could not be read at the start.
+    /// `null` if it could not be read at startup.
     directory_id: Option<String>,
-    /// Why it is offline; `null` while it works.
+    /// Why the directory is offline; `null` while it is online.
     offline: Option<String>,
     free_bytes: u64,
     total_bytes: u64,

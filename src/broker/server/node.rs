@@ -1,4 +1,4 @@
-//! What every handler of a shard can see.
+//! The state that all handlers of a shard share.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,15 +32,16 @@ pub(super) struct Node {
     pub(super) shard: Shard,
     pub(super) cluster_id: Arc<str>,
     pub(super) metrics_address: Option<SocketAddr>,
-    /// Bytes of requests that may be read and not yet answered.
+    /// The budget for the frames of requests that await their response.
     pub(super) request_memory: RequestMemory,
-    /// Bytes that it may take to decode and answer requests, beyond their size.
+    /// The budget for decoding requests and building responses, beyond the size of the frames.
     pub(super) decoded_memory: RequestMemory,
     /// Set in a cluster.
     pub(super) follower_memory: Option<FollowerMemory>,
-    /// Bytes of records that answers may hold.
+    /// The budget for the records that responses hold.
     pub(super) response_memory: ResponseMemory,
-    /// The right to validate a batch beside the shard's loop, which takes memory: one at a time.
+    /// The permit to validate a batch outside the shard's loop. That needs memory, so only one
+    /// batch is validated at a time.
     pub(super) unpacking: Semaphore,
     pub(super) zero_copy: ZeroCopy,
     pub(super) connections: Connections,
@@ -63,7 +64,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Waits for `size` bytes of one of the memories for requests.
+    /// Waits for `size` bytes of one of the request budgets.
     pub(super) async fn admit(&self, memory: &RequestMemory, size: usize) -> RequestPermit {
         match memory.try_acquire(size) {
             Some(permit) => permit,

@@ -27,7 +27,7 @@ pub(super) struct ProduceWindow {
 }
 
 impl ProduceWindow {
-    /// Returns whether the connection may read another request. Only a completion makes room.
+    /// Returns whether the connection may read another request. Only a completion frees capacity.
     pub(super) fn has_room(&mut self, now: Monotonic) -> bool {
         let Some(&(oldest, _)) = self.waiting.front() else {
             return true;

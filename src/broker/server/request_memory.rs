@@ -1,30 +1,30 @@
-//! One shard's memory for requests, and as much again for what it takes to decode and answer them.
+//! One shard's memory budget for request frames, and an equal one for decoding and responding.
 //!
 //! # Non-obvious
-//! - Memory is taken for what a request says that it will be, before it has come. Without parts
-//!   that only smaller requests may take, a few clients that promise large ones and then say
-//!   nothing would keep everybody else waiting.
-//! - A smaller request takes of the part for all if nobody waits there, so that its own part is
-//!   there when it is needed. When both are used up it waits for whichever has room first; a large
-//!   one has only the part for all, where nobody overtakes it.
-//! - **Invariant:** who waits for memory to decode a request has that of its frame, and who has
-//!   both waits for no more. With one budget for both, two requests could wait for each other.
+//! - Memory is reserved for a request's declared size before the request arrives. Parts of the
+//!   budget are therefore restricted to smaller requests. Otherwise a few clients that declare
+//!   large requests and then send nothing would block all others.
+//! - A smaller request uses the common part if no request waits there, which keeps its own part
+//!   free for when it is needed. If both are exhausted, it waits for whichever has space first. A
+//!   large request can use only the common part, where it is never overtaken.
+//! - **Invariant:** a request that waits for decoding memory already has its frame's memory, and
+//!   one that has both waits for no more. With a single budget, two requests could deadlock.
 
 use futures_lite::future;
 use ringlog_runtime::io::{Permit, Semaphore};
 
-/// Requests up to this size, bytes, are small.
+/// The largest small request, in bytes.
 pub(super) const SMALL_REQUEST_SIZE_MAX: usize = 64 << 10;
 
-/// Requests up to this size, bytes, are not large: a batch of the usual largest size and what is
-/// around it, or a poll of some thousand partitions.
+/// The largest medium request, in bytes. It fits a batch of the usual maximum size with its
+/// overhead, or a fetch of a few thousand partitions.
 const MEDIUM_REQUEST_SIZE_MAX: usize = (1 << 20) + (64 << 10);
 
-/// The parts for small and for medium requests: one of so many.
+/// The capacity is divided by these to size the parts for small and for medium requests.
 const SMALL_SHARE: usize = 8;
 const MEDIUM_SHARE: usize = 16;
 
-/// The parts of a [`RequestMemory`], by who may take of them.
+/// The parts of a [`RequestMemory`], named after the requests that may use them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Part {
     #[default]
@@ -35,7 +35,7 @@ pub(super) enum Part {
 
 pub(super) const PARTS: [Part; 3] = [Part::All, Part::Small, Part::Medium];
 
-/// Memory of one part, given back when dropped.
+/// Memory of one part, released when dropped.
 pub(super) struct RequestPermit {
     permit: Permit,
     pub(super) part: Part,
@@ -46,21 +46,21 @@ impl RequestPermit {
         self.permit.amount()
     }
 
-    /// Gives back all but `amount`.
+    /// Releases all but `amount` bytes.
     pub(super) fn shrink_to(&mut self, amount: usize) {
         self.permit.shrink_to(amount);
     }
 }
 
-/// The bytes of requests that may be read and not yet answered, or what those take beside that.
+/// A budget for the frames of pending requests, or for the further memory that they need.
 pub(super) struct RequestMemory {
-    /// By [`Part`].
+    /// Indexed by [`Part`].
     parts: [Semaphore; PARTS.len()],
 }
 
 impl RequestMemory {
-    /// `capacity` bytes in all. A request of `request_size_max` fits into the part for all, even if
-    /// that leaves nothing for smaller ones alone.
+    /// Creates a budget of `capacity` bytes. A request of `request_size_max` fits into the common
+    /// part, even if that leaves nothing to reserve for smaller ones.
     pub(super) fn new(capacity: usize, request_size_max: usize) -> RequestMemory {
         let spare = capacity.saturating_sub(request_size_max);
         let for_small = (capacity / SMALL_SHARE).min(spare);
@@ -71,7 +71,7 @@ impl RequestMemory {
         }
     }
 
-    /// Takes `size` bytes if they are there and nobody is to be overtaken.
+    /// Takes `size` bytes if they are available without overtaking a waiting request.
     pub(super) fn try_acquire(&self, size: usize) -> Option<RequestPermit> {
         let free = self.try_acquire_of(Part::All, size);
         free.or_else(|| self.try_acquire_of(self.own_part(size)?, size))
@@ -96,7 +96,7 @@ impl RequestMemory {
         RequestPermit { permit, part }
     }
 
-    /// The part that larger requests leave alone.
+    /// Returns the part that is reserved for requests of this size, if any.
     fn own_part(&self, size: usize) -> Option<Part> {
         let parts = [
             (Part::Small, SMALL_REQUEST_SIZE_MAX),
@@ -113,23 +113,24 @@ impl RequestMemory {
         self.parts.iter().map(Semaphore::capacity).sum()
     }
 
-    /// Bytes taken.
+    /// Returns the bytes in use.
     pub(super) fn used(&self) -> usize {
         let available = self.parts.iter().map(Semaphore::available);
         self.capacity() - available.sum::<usize>()
     }
 
-    /// Who waits does so in the part for all, at least.
+    /// Counts the waiters of the common part, which include every waiting request.
     pub(super) fn waiter_count(&self) -> usize {
         self.parts[Part::All as usize].waiter_count()
     }
 
-    /// How many bytes more must be there for somebody who waits; `None` if nobody does.
+    /// Returns the fewest additional bytes that would let a waiter proceed, or `None` without
+    /// waiters.
     pub(super) fn shortage(&self) -> Option<usize> {
         self.parts.iter().filter_map(Semaphore::shortage).min()
     }
 
-    /// Whether somebody waits who could use what is held of a part.
+    /// Returns whether a waiting request could use memory of this part.
     pub(super) fn is_wanted(&self, part: Part) -> bool {
         self.parts[part as usize].waiter_count() > 0
     }

@@ -1,4 +1,5 @@
-//! The memory for records in responses: a floor for each shard, and a pool for the node.
+//! The memory for records in responses: a guaranteed minimum for each shard, and a pool for the
+//! node.
 //!
 //! No response waits for memory, because a client that does not read would stop those that do.
 //!
@@ -147,7 +148,7 @@ impl Account {
         reservation
     }
 
-    /// Returns the free bytes beyond this many eighths of the floor and of the pool.
+    /// Returns the free bytes beyond this many eighths of the shard's minimum and of the pool.
     fn spare(&self, eighths: usize) -> usize {
         let lease = self.lease.borrow();
         let beyond = |free: usize, capacity: usize| free.saturating_sub(capacity / 8 * eighths);

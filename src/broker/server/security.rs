@@ -25,7 +25,7 @@ const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 /// How often a listener checks whether its token keys are due for a refresh.
 const TOKEN_KEYS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the shards of a broker share.
+/// The security state that the shards of a broker share.
 pub(super) struct BrokerSecurity {
     /// In the order of `listeners`.
     pub(super) listeners: Vec<Arc<ListenerSecurity>>,

@@ -24,7 +24,7 @@ pub(super) const GREETING_SIZE_MAX: usize = 64 << 10;
 /// The most frames that one authentication may take.
 const FRAME_COUNT_MAX: u32 = 16;
 
-/// An isolated broker closes a connection after this many lookups that it could not answer. A tool
+/// An isolated broker closes a connection after this many lookups that it could not serve. A tool
 /// that only describes the cluster needs fewer.
 const FAILED_LOOKUPS_MAX: u8 = 4;
 
@@ -172,7 +172,7 @@ impl Session {
         self.is_authenticated() && !self.is_on_controller && !self.share_connection.is_used()
     }
 
-    /// Takes the state for another shard. All requests must be answered.
+    /// Takes the state for another shard. All responses must have been sent.
     pub(super) fn detach(&self) -> DetachedSession {
         // The target treats the session as authenticated.
         assert!(self.is_authenticated() && !self.is_on_controller);

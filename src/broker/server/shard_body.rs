@@ -1,4 +1,4 @@
-//! What one shard of the broker does, from start to stop, on either side of `io`.
+//! Runs one shard of the broker from startup to shutdown, on either I/O backend.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -50,7 +50,7 @@ use crate::shard::{
     Shard, ShardError, ShardPlan, Sockets, StartupProgress,
 };
 
-/// How long connections may take to send their last answers at a stop.
+/// How long connections may take to send their last responses at shutdown.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A broker with a blocked shard disconnects its clients after this time or its session timeout.
@@ -58,7 +58,7 @@ const BLOCKED_TIME_MAX: Duration = Duration::from_secs(10);
 
 type Report = Arc<dyn Fn(Result<BrokerInfo, ShardError>) + Send + Sync>;
 
-/// What all shards of a broker share; made once, cloned to each.
+/// The state that all shards of a broker share. It is created once and cloned to each.
 #[derive(Clone)]
 pub struct BrokerPlan {
     config: Arc<BrokerConfig>,
@@ -85,7 +85,7 @@ pub struct BrokerPlan {
 }
 
 impl BrokerPlan {
-    /// `report` is called once, by shard 0, when clients can connect or the start has failed.
+    /// `report` is called once, by shard 0, when clients can connect or startup has failed.
     pub fn new(
         config: BrokerConfig,
         shard_count: usize,
@@ -115,7 +115,7 @@ impl BrokerPlan {
         }
     }
 
-    /// For simulations alone: what is done wrong, landmarks that are counted.
+    /// For simulations only: sets the injected bugs and the coverage points to count.
     pub fn instrumented(self, broken: Broken, landmarks: Landmarks) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.instrumented(broken, landmarks),
@@ -189,7 +189,7 @@ impl BrokerPlan {
         }
     }
 
-    /// Tells `fetch.path=auto` how much memory the page cache can have.
+    /// Sets how much memory the page cache can have, for `fetch.path=auto`.
     pub(super) fn with_page_cache(self, bytes: u64) -> BrokerPlan {
         BrokerPlan {
             page_cache_bytes: Some(bytes),
@@ -211,7 +211,7 @@ impl BrokerPlan {
         self
     }
 
-    /// Where other threads ask for metrics.
+    /// Returns the mailbox through which other threads request metrics.
     pub(super) fn snapshot_requests(&self) -> SnapshotRequests {
         self.snapshot_requests.clone()
     }
@@ -249,7 +249,7 @@ async fn run_first_shard(
 ) -> Result<(), ShardError> {
     let failed = |error: &ShardError| (plan.report)(Err(error.clone()));
     let started = reactor.now();
-    // First of all: two brokers on one port would share its clients.
+    // Bind first, because two brokers on one port would share its clients.
     let bound = listeners::bind_all(reactor, &plan.config).await;
     let bound = bound.inspect_err(failed)?;
     let listener = monitor::listen(reactor, plan.config.metrics_listener.as_ref()).await;
@@ -289,13 +289,13 @@ async fn run_first_shard(
     for acceptor in &acceptors {
         acceptor.drain().await;
     }
-    // In a cluster, the closed listeners also tell the controller that this broker is gone.
+    // In a cluster, the closed listeners also show the controller that this broker is gone.
     drop(acceptors);
     shard.drain_connections().await;
     shard.close().await
 }
 
-/// What shard 0 has started.
+/// The result of startup on shard 0.
 struct Started {
     /// One for each listener.
     acceptors: Vec<Rc<Acceptor>>,
@@ -348,7 +348,7 @@ async fn open(
     Ok((opened, controller))
 }
 
-/// Everything up to the moment when clients can be served.
+/// Performs all startup steps until clients can be served.
 async fn start(
     reactor: &Reactor,
     plan: &BrokerPlan,
@@ -449,10 +449,10 @@ fn is_for_brokers(config: &BrokerConfig, index: usize) -> bool {
     config.listeners.len() > 1 && config.listeners[index].name.eq_ignore_ascii_case(&name)
 }
 
-/// From now on this shard serves the connections that are handed to it.
+/// Starts to serve the connections that are assigned to this shard.
 ///
-/// The task that reaps them owns the node: what the shard calls only points at it, since the node
-/// owns the shard.
+/// The reaper task owns the node. The shard's callbacks hold only weak references to it, because
+/// the node owns the shard.
 fn serve_connections(
     reactor: &Reactor,
     plan: &BrokerPlan,

@@ -9,13 +9,14 @@
 //! one feature. `docs/architecture.md` says what each may use.
 //!
 //! # Non-obvious
-//! - A request's messages are pushed before the call returns; only the answer is awaited. Together
-//!   with the mesh's FIFO order that keeps the order of a connection's requests for each partition.
+//! - A request's messages are enqueued before the call returns; only the result is awaited. With
+//!   the mesh's FIFO order, this keeps a connection's requests in order for each partition.
 //! - Shard 0 runs the controller, or in a cluster forwards to it. A metadata change is durable,
-//!   then applied by all shards, then published for all at once, and only then answered. A client
-//!   that has the response, or has seen the change, finds the topic on every core of this node.
-//! - Progress of a log is told from the log's own task, so it is only noted there; the machine
-//!   steps in a task of the shard.
+//!   then applied by all shards, then published for all at once, and only then acknowledged. A
+//!   client that has the response, or has seen the change, finds the topic on every core of this
+//!   node.
+//! - A log reports progress from its own task, where it is only recorded. A task of the shard then
+//!   steps the state machine.
 
 mod assembly;
 mod balance;

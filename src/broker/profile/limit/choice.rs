@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::gauges::Gauges;
 use crate::profile::explanation::format_us;
 
-/// What can limit the rate. If several are used up, the first is named.
+/// A resource that can limit the rate. If several are used up, the first is named.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -55,7 +55,7 @@ pub struct Limit {
     pub advice: String,
 }
 
-/// What a load generator knows, and the brokers do not.
+/// Measurements that only the load generator has.
 #[derive(Clone, Debug, Default)]
 pub struct Load {
     /// The gauges of its own resources, and whatever else has held it back.
@@ -127,7 +127,7 @@ fn first_used_up<'a>(gauges: impl Iterator<Item = &'a Limit>) -> Option<Limit> {
 }
 
 impl Gauges {
-    /// Returns a resource that is used up and delays requests. Brokers cannot tell whether their
+    /// Returns a resource that is used up and delays requests. Brokers cannot know whether their
     /// clients want to send more, so they name no other limit.
     pub(in crate::profile) fn own_limit(&self) -> Option<Limit> {
         let gauges = self.read(None);

@@ -3,7 +3,7 @@
 //! # Non-obvious
 //! - A disk that always has a request in flight may still take more. Its time counts as used only
 //!   if its transfers take much longer than one does without a queue.
-//! - Flushes and transfers take turns on a disk. If each takes about half of its time, more bytes
+//! - Flushes and transfers alternate on a disk. If each takes about half of its time, more bytes
 //!   for each flush still raise the rate, so neither is used up.
 
 use ringlog_base::metrics::Work;
@@ -25,7 +25,7 @@ const QUEUED_TRIPS_MIN: f64 = 3.0;
 /// transfers than those of that measurement.
 const SMALL_TRANSFER_SIZE_MAX: u64 = 128 << 10;
 
-/// Below this, a shard has time to take over connections and partitions.
+/// Below this, a shard has time to accept more connections and partitions.
 const SPARE_SHARD_PERCENT_MAX: u8 = 50;
 
 const FLUSH_ADVICE: &str =

@@ -1,4 +1,4 @@
-//! Who has kept a shard busy.
+//! Tests which client is named as having kept a shard busy.
 
 use std::sync::Arc;
 

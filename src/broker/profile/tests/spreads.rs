@@ -1,4 +1,4 @@
-//! What separates the tail from the median, and when that is an alarm.
+//! Tests the causes that separate the tail from the median, and when they raise an alarm.
 
 use std::time::Duration;
 

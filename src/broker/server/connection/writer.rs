@@ -14,10 +14,10 @@ use crate::server::answer::Answer;
 use crate::server::dispatch::{CloseReason, ReplyFuture, lap};
 use crate::server::node::Node;
 
-/// Ready answers are sent together up to this many bytes.
+/// Ready responses are sent together up to this many bytes.
 const GATHER_SIZE_MAX: usize = 1 << 20;
 
-/// The next queued answer; `None` when the reader has ended and everything is answered.
+/// Returns the next queued response, or `None` once the reader has ended and the queue is empty.
 async fn next_queued(state: &ConnectionState) -> Option<Queued> {
     loop {
         let changed = state.changed.notified();
@@ -61,15 +61,15 @@ pub(super) async fn send_replies(
             state.stop_reading();
         }
     }
-    // Ends the reader too, which may wait for bytes that nobody would answer.
+    // Also stop the reader, which may be waiting for a request that would get no response.
     state.queue.borrow_mut().clear();
     state.stop_reading();
     state.closer.close();
     None
 }
 
-/// Awaits one answer, adds those behind it that are ready already, and sends them together.
-/// Returns how many.
+/// Awaits one response, adds the following ones that are ready, and sends them together. Returns
+/// their number.
 async fn send_one_gather(
     node: &Node,
     state: &ConnectionState,
@@ -125,7 +125,7 @@ async fn send_one_gather(
     failed.map_or(Ok(answered.len()), Err)
 }
 
-/// Sends an answer, window by window.
+/// Sends a response, window by window.
 async fn send(
     node: &Node,
     state: &ConnectionState,

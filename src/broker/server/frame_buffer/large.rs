@@ -17,7 +17,7 @@ const LOOKAHEAD_SIZE: usize = 64;
 const BATCH_COUNT_MAX: usize = 256;
 const FIELDS_SIZE_MAX: usize = 2 << 10;
 
-/// What chooses the memory of batches.
+/// The context that selects the memory for batches.
 pub(in crate::server) struct Destination<'a> {
     pub(in crate::server) reactor: &'a Reactor,
     pub(in crate::server) positions: &'a Positions,

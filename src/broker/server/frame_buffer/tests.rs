@@ -40,7 +40,7 @@ fn read_frames(sizes: &[usize]) -> Vec<Bytes> {
     })
 }
 
-/// What the log keeps of a frame costs what it is charged.
+/// The memory that a frame pins in the log equals its charge.
 #[test]
 fn a_frame_of_which_the_log_keeps_something_is_alone_in_its_memory() {
     let sizes = [8000, 5000, 20, 300, 60_000, 8000, 200_000, 5000, 4097];

@@ -20,7 +20,7 @@ use crate::profile::kept_client_id;
 use crate::server::controller_listener::CONTROLLER_APIS;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, ready};
 
-/// From this version on the client says what it is.
+/// The first version in which the client reports its software name and version.
 const CLIENT_SOFTWARE_VERSION_MIN: i16 = 3;
 
 /// Later versions have the same response, so the public type encodes them too.

@@ -1,4 +1,4 @@
-//! What the handlers of cluster administration share: authorization, limits, and the calls to the
+//! Shared code of the cluster administration handlers: authorization, limits, and the calls to the
 //! controller and the metadata quorum.
 
 use std::collections::BTreeMap;

@@ -6,8 +6,8 @@
 //! configuration from v5 (KIP-525) and its ID from v7. With a `timeout_ms` of 0 or less, the
 //! request fails with REQUEST_TIMED_OUT and changes nothing, as in Kafka.
 //!
-//! A topic with `remote.storage.restored.from` takes over another topic's remote data, so it also
-//! needs ALTER on the cluster.
+//! A topic with `remote.storage.restored.from` adopts another topic's remote data, so it also needs
+//! ALTER on the cluster.
 
 use std::collections::BTreeMap;
 
@@ -176,13 +176,13 @@ fn response(
         .with_configs(Some(configs))
 }
 
-/// The whole configuration of a topic with these overrides.
+/// Returns the full configuration of a topic with these overrides.
 fn configs(
     description: &TopicDescription,
     overrides: &BTreeMap<String, String>,
 ) -> Vec<CreatableTopicConfigs> {
     let described = description.with(overrides).into_iter().map(|one| {
-        // As it was given, blanks and all; DescribeConfigs shows what it means.
+        // Return the value verbatim, including whitespace. DescribeConfigs shows the parsed value.
         let given = overrides.get(one.key.name).cloned();
         CreatableTopicConfigs::default()
             .with_name(StrBytes::from_static_str(one.key.name))

@@ -24,7 +24,7 @@ use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::DeleteRecordsItem;
 
-/// The low watermark of an answer with an error.
+/// The low watermark in an error response.
 const NO_LOW_WATERMARK: Offset = -1;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {

@@ -14,10 +14,10 @@ use serde_json::json;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
-/// From this version on topics are named one by one, by name or id.
+/// The first version in which each topic is given by name or by ID.
 const TOPIC_STATE_VERSION_MIN: i16 = 6;
 
-/// From this version on a client knows TOPIC_DELETION_DISABLED.
+/// The first version in which clients know TOPIC_DELETION_DISABLED.
 const DELETION_DISABLED_VERSION_MIN: i16 = 3;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
@@ -80,8 +80,8 @@ fn references(call: &Call, request: &DeleteTopicsRequest) -> Vec<TopicReference>
     named.collect()
 }
 
-/// Deleting needs DELETE on the cluster, or DESCRIBE and DELETE on the topic. The name behind an
-/// ID is revealed only to a client that may describe the topic.
+/// Deleting needs DELETE on the cluster, or DESCRIBE and DELETE on the topic. The name for an ID is
+/// revealed only to a client that may describe the topic.
 fn denial(call: &Call, topic: &TopicReference) -> Option<TopicDeletion> {
     if call.is_permitted(AclOperation::Delete, Resource::Cluster) {
         return None;

@@ -40,13 +40,14 @@ use crate::server::answer::Answer;
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
-/// Resources of one request, at most: a few bytes of a request become kilobytes of its answer.
+/// The most resources in one request, because a few bytes of a request produce kilobytes of
+/// response.
 const RESOURCES_MAX: usize = 10_000;
 
 /// How long resources are described without a pause.
 const DESCRIPTION_TIME_MAX: Duration = Duration::from_millis(2);
 
-/// From this version on an answer has types and documentation.
+/// The first version whose response has types and documentation.
 const TYPE_VERSION_MIN: i16 = 3;
 
 /// Kafka's source of a value that is set on a group.
@@ -63,7 +64,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }))
 }
 
-/// The encoded result of each resource; those that are asked for again share theirs.
+/// Returns the encoded result of each resource. Repeated resources share one result.
 async fn results(call: &Call, request: &DescribeConfigsRequest) -> Result<Vec<Bytes>, CloseReason> {
     let (reactor, version) = (&call.node.reactor, call.header.api_version);
     let settings = call.node.shard.broker_settings();
@@ -140,7 +141,7 @@ fn result(
             call.counted(error.code());
             let result = result.with_error_code(error.code());
             match message {
-                // With nothing to say Kafka's message is empty, not null.
+                // Without an error, Kafka's message is empty, not null.
                 None => result,
                 Some(text) => result.with_error_message(Some(StrBytes::from_string(text))),
             }
@@ -172,7 +173,7 @@ fn invalid(message: String) -> Failure {
     (KafkaErrorCode::INVALID_REQUEST, Some(message))
 }
 
-/// What a client wants to see of each key.
+/// The optional fields that the client requests for each key.
 #[derive(Clone, Copy)]
 struct Form {
     synonyms: bool,

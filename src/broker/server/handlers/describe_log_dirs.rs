@@ -59,7 +59,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }))
 }
 
-/// Those that there are: never more than the broker has, whatever a request repeats.
+/// Returns the requested partitions that exist, without duplicates, which bounds the result.
 fn asked(call: &Call, topics: &[DescribableLogDirTopic]) -> BTreeSet<TopicIdPartition> {
     let mut asked = BTreeSet::new();
     for topic in topics {
@@ -116,7 +116,7 @@ fn result(
         .with_usable_bytes(bytes(state.free_bytes))
 }
 
-/// By topic, in the order of their names and numbers.
+/// Groups the logs by topic, sorted by name and partition index.
 fn topics(
     current: Vec<LogSize>,
     futures: Vec<LogSize>,
@@ -148,7 +148,7 @@ fn topics(
     topics.collect()
 }
 
-/// `log.dirs` may have it relative to where the broker was started.
+/// Makes a path absolute, because `log.dirs` may be relative to the broker's working directory.
 pub(super) fn absolute(path: &Path) -> StrBytes {
     let absolute = std::path::absolute(path);
     let path = absolute.as_deref().unwrap_or(path);

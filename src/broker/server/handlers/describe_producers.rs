@@ -23,7 +23,7 @@ use ringlog_machines::metadata::validate_topic_name;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
-/// Why a partition is not described, with a sentence where the whole topic is refused.
+/// The error for a partition, with a message if the whole topic is rejected.
 type Refused = (KafkaErrorCode, Option<String>);
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {

@@ -56,13 +56,13 @@ use crate::server::quotas::throttle_time_ms;
 use crate::server::replication_stream;
 use crate::shard::{DeferredRecords, PartitionRead};
 
-/// From this version on an error that another leader may cure names that leader (KIP-951).
+/// The first version in which a leadership error names the current leader (KIP-951).
 const CURRENT_LEADER_VERSION_MIN: i16 = 16;
 
-/// Below this version a client does not know KAFKA_STORAGE_ERROR, and must not give up.
+/// Older clients do not know KAFKA_STORAGE_ERROR, and need an error that they retry.
 const STORAGE_ERROR_VERSION_MIN: i16 = 6;
 
-/// The answer's session id that tells a client to go on with full requests.
+/// The session ID in a response that makes the client continue with full requests.
 const NO_SESSION: i32 = 0;
 
 /// No preferred read replica.
@@ -133,7 +133,7 @@ fn is_follower(call: &Call, request: &FetchRequest) -> bool {
         && call.is_permitted(AclOperation::ClusterAction, Resource::Cluster)
 }
 
-/// An answer without partitions.
+/// Returns an error response without partitions.
 fn session_error(
     call: &Call,
     error: KafkaErrorCode,
@@ -180,7 +180,7 @@ fn answer(
     call.session.subscription_id.set(kept);
     let mut reads = reading.reads.into_iter();
     let mut deferred = Vec::new();
-    // Without a session every partition is in the answer.
+    // Without a session, the response includes every partition.
     let mut selected = selected.map(Vec::into_iter);
     let mut is_selected = || selected.as_mut().is_none_or(|all| all.next() == Some(true));
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -217,7 +217,7 @@ fn answer(
     Ok(Answer::with_deferred(frame, deferred, Some(reading.memory)).for_follower(is_follower))
 }
 
-/// What a session keeps of an answer.
+/// Returns the part of a partition's result that a session stores.
 fn session_answer(read: &PartitionRead) -> PartitionAnswer {
     PartitionAnswer {
         has_records: read.size_in_bytes() > 0,
@@ -243,7 +243,7 @@ fn response(
     }
 }
 
-/// Where to go with an error that another leader may cure.
+/// Adds the current leader to each partition that has a leadership error.
 fn name_leaders(call: &Call, parts: &mut FetchResponseBody) {
     if call.header.api_version < CURRENT_LEADER_VERSION_MIN {
         return;
@@ -295,7 +295,8 @@ fn response_partition(
         }
         error => error,
     };
-    // Null where nobody asked for them, and with an error of the partition itself.
+    // The list is null unless the client reads committed records and the partition has no error of
+    // its own.
     let has_aborted = match read.error {
         KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         | KafkaErrorCode::UNKNOWN_TOPIC_ID

@@ -25,7 +25,7 @@ use crate::shard::{
     TopicView,
 };
 
-/// From this version on topics are named by id.
+/// The first version that identifies topics by ID.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
 
 /// The first version in which a consumer can read from a follower.
@@ -66,7 +66,7 @@ pub(super) struct Reading {
     /// The indexes of the partitions that the next round reads, by route. Empty at every await.
     unread: BTreeMap<ShardId, Vec<usize>>,
     size_max: usize,
-    /// Of the records in `reads`.
+    /// The size of the records in `reads`.
     size: usize,
     /// When the last round began.
     read_at: Monotonic,
@@ -500,9 +500,9 @@ impl Reading {
         self.reads.iter().map(PartitionRead::taken_size).sum()
     }
 
-    /// Each owner gives its first batch however large it is; in the answer only the first of all
-    /// may go beyond the limit (KIP-74). Clients drop an answer that is much larger than what they
-    /// asked for, and ask for the same again.
+    /// Enforces the response's size limit. Each owner returns its first batch whatever its size,
+    /// but only the response's first batch may exceed the limit (KIP-74). Clients discard a
+    /// response that is much larger than requested, and repeat the request.
     fn keep_limit(&mut self) {
         let mut size = 0;
         for read in &mut self.reads {

@@ -1,4 +1,5 @@
-//! GetTelemetrySubscriptions (71), version 0: tells a client which metrics to send (KIP-714).
+//! GetTelemetrySubscriptions (71), version 0: returns the metrics that a client should send
+//! (KIP-714).
 //!
 //! It is advertised only with `metrics.client.telemetry.enable=true`, and otherwise returns
 //! UNSUPPORTED_VERSION. As in Kafka, it needs no permission. Unlike Kafka, it offers no

@@ -1,4 +1,5 @@
-//! What the group handlers share: authorization, the call to the coordinator and response limits.
+//! Shared code of the group handlers: authorization, the call to the coordinator and response
+//! limits.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Heartbeat (12), versions 0-4: extends a classic member's session, and tells it when to rejoin.
+//! Heartbeat (12), versions 0-4: extends a classic member's session, and signals when to rejoin.
 //!
 //! As in Kafka, it succeeds while the coordinator is loading.
 

@@ -16,7 +16,7 @@ use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
-/// From this version on there are other types than client metrics.
+/// The first version with resource types other than client metrics.
 const TYPES_VERSION_MIN: i16 = 1;
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;

@@ -39,7 +39,7 @@ use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{ListOffsetsItem, OffsetQuery, OffsetResult, TopicView};
 
-/// From this version on an answer has the leader epoch.
+/// The first version whose response has the leader epoch.
 const LEADER_EPOCH_VERSION_MIN: i16 = 4;
 
 /// The timestamp that asks for the earliest offset that awaits an upload.
@@ -48,11 +48,11 @@ const PENDING_UPLOAD: i64 = -6;
 /// The replica id of a consumer.
 const CONSUMER_REPLICA_ID: i32 = -1;
 
-/// `isolation_level` of one that wants all records, and of one that wants committed ones alone.
+/// The `isolation_level` values for reading all records, and for reading only committed ones.
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 
-/// From this version on a client knows OFFSET_NOT_AVAILABLE.
+/// The first version in which clients know OFFSET_NOT_AVAILABLE.
 const OFFSET_NOT_AVAILABLE_VERSION_MIN: i16 = 5;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
@@ -113,12 +113,12 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }))
 }
 
-/// What becomes of one partition of the request.
+/// How one partition of the request gets its result.
 enum Slot {
     /// The next of the items that were sent to the owners.
     Asked,
     Refused(KafkaErrorCode),
-    /// Named before, where it was answered.
+    /// A duplicate. Only its first occurrence appears in the response.
     Repeated,
 }
 

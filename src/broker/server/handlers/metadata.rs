@@ -37,21 +37,21 @@ use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::metadata_listings::ListingKey;
 
-/// From this version on clients know LISTENER_NOT_FOUND.
+/// The first version in which clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_VERSION_MIN: i16 = 6;
 
-/// From this version on topics may be asked for by id, and names be null.
+/// The first version that allows topic IDs and null names.
 const TOPIC_ID_VERSION_MIN: i16 = 12;
 
 /// A request for more topics waits in the shard's queue of listings.
 const UNQUEUED_TOPICS_MAX: usize = 64;
 
-/// Which topics a request means.
+/// The topics that a request selects.
 enum Asked {
     All,
     Ids(BTreeSet<TopicId>),
     Names(BTreeSet<TopicName>),
-    /// It says what its version cannot.
+    /// The request uses a form that its version does not allow.
     Refused,
 }
 
@@ -228,13 +228,13 @@ fn asked(version: i16, topics: Option<&[MetadataRequestTopic]>) -> Asked {
     Asked::Names(names.collect())
 }
 
-/// Nothing but the error, for each topic.
+/// Returns a response with INVALID_REQUEST for each topic.
 fn refused(call: &Call, request: &MetadataRequest) -> MetadataResponse {
     call.count_error(KafkaErrorCode::INVALID_REQUEST);
     let topics = request.topics.iter().flatten().map(|topic| {
         MetadataResponseTopic::default()
             .with_error_code(KafkaErrorCode::INVALID_REQUEST.code())
-            // Below v12 it cannot be null.
+            // Below v12, the name cannot be null.
             .with_name(Some(topic.name.clone().unwrap_or_default()))
             .with_topic_id(topic.topic_id)
     });
@@ -320,7 +320,7 @@ fn by_name(call: &Call, topology: &Topology, names: AutoCreation) -> Vec<Metadat
     answers.chain(denied).collect()
 }
 
-/// A name that no topic can have, or one that none has.
+/// Returns the error for a missing topic, depending on whether its name is valid.
 fn absence(name: &str) -> KafkaErrorCode {
     match validate_topic_name(name) {
         Ok(()) => KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,

@@ -58,7 +58,8 @@ use crate::shard::{
     ProduceResult, TopicView, Transaction,
 };
 
-/// Bytes of records that are unpacked on the connection's core: some milliseconds.
+/// The most record bytes that are decompressed on the connection's core, which takes a few
+/// milliseconds.
 const UNPACKED_HERE_SIZE_MAX: usize = 4 << 20;
 
 /// How long the batches of a request are validated without a pause.
@@ -68,13 +69,13 @@ const VALIDATION_TIME_MAX: Duration = Duration::from_millis(2);
 const UNTIMED_COUNT_MAX: usize = 32;
 const UNTIMED_SIZE_MAX: usize = 16 << 10;
 
-/// Records of a batch that an answer names.
+/// The most record errors that a response lists for one batch.
 const RECORD_ERRORS_MAX: usize = 1000;
 
 const ACKS_NONE: i16 = 0;
 const ACKS_ALL: i16 = -1;
 
-/// What the response needs besides the entries.
+/// The parts of the response besides the entries.
 struct Response {
     acks: i16,
     topics: Vec<ProduceTopic>,
@@ -91,8 +92,8 @@ struct Rejections {
     has_transactional: bool,
 }
 
-/// Ends when the batches are on their way to the owners of their partitions: until then the
-/// connection's next request is not looked at.
+/// Returns once the batches have been sent to the owners of their partitions. The connection's next
+/// request waits until then.
 pub(super) async fn handle(call: Call, mut body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request_size = body.size();
     call.node.shard.produce_request_received(request_size);
@@ -404,8 +405,8 @@ impl Rejections {
         EntryState::Complete(ProduceResult::failed(error, None))
     }
 
-    /// As Kafka's `RecordValidationException`: an error of records names each of them, and one
-    /// timestamp among them makes it INVALID_TIMESTAMP.
+    /// Like Kafka's `RecordValidationException`, lists each invalid record, and uses
+    /// INVALID_TIMESTAMP if any of them has an invalid timestamp.
     #[cold]
     fn add_invalid(&mut self, index: usize, (error, faults): Faults) -> EntryState {
         let is_of_time =

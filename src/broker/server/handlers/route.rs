@@ -1,4 +1,4 @@
-//! From an API to its handler, exhaustively.
+//! Maps every API to its handler.
 
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 use ringlog_base::metrics::RequestStage;
@@ -118,7 +118,8 @@ impl Call {
         decoded
     }
 
-    /// An error code of the answer, if it is one: for the request, or for each of its parts.
+    /// Counts an error code of the response, unless it is NONE. Called for the request or for each
+    /// of its parts.
     pub(super) fn count_error(&self, error: KafkaErrorCode) {
         if error.is_error() {
             let metrics = self.node.shard.metrics();
@@ -126,7 +127,7 @@ impl Call {
         }
     }
 
-    /// The answer's frame, when all of the work is done.
+    /// Ends the `Handle` stage and encodes the response.
     pub(super) fn finish<T: Encodable + HeaderVersion>(
         &self,
         response: &T,
@@ -135,7 +136,7 @@ impl Call {
         self.encode(response)
     }
 
-    /// The answer's frame.
+    /// Encodes the response frame.
     pub(super) fn encode<T: Encodable + HeaderVersion>(
         &self,
         response: &T,
@@ -143,7 +144,8 @@ impl Call {
         Ok(self.header.encode_response(response)?.into())
     }
 
-    /// An answer that is known already, and small: it may wait behind a hundred others.
+    /// Encodes a response immediately. It must be small, because a hundred others may be queued
+    /// before it.
     pub(super) fn reply_now<T: Encodable + HeaderVersion>(
         &self,
         response: &T,

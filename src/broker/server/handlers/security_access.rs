@@ -1,5 +1,5 @@
-//! What the handlers of ACLs, SCRAM credentials and client quotas share: limits, the call to the
-//! controller, and the conversion of ACL fields.
+//! Shared code of the handlers for ACLs, SCRAM credentials and client quotas: limits, the call to
+//! the controller, and the conversion of ACL fields.
 
 use kafka_protocol::protocol::Encodable;
 use ringlog_base::protocol::StrBytes;

@@ -1,4 +1,4 @@
-//! What the five share-state handlers have in common.
+//! Shared code of the five share-state handlers.
 
 use ringlog_base::protocol::CheckedBody;
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};

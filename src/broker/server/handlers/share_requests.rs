@@ -1,4 +1,4 @@
-//! What ShareFetch and ShareAcknowledge share: authorization, sessions and acknowledgements.
+//! Shared code of ShareFetch and ShareAcknowledge: authorization, sessions and acknowledgements.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,4 +1,4 @@
-//! What the handlers of delegation tokens share: who may use them, and changes of a token's expiry.
+//! Shared code of the delegation token handlers: who may use them, and changes of a token's expiry.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What the transaction handlers share: authorization and the call to the coordinator.
+//! Shared code of the transaction handlers: authorization and the call to the coordinator.
 
 use std::future::Future;
 

@@ -1,7 +1,7 @@
 //! Takes a connection from its shard between two requests, and continues it on another.
 //!
-//! **Invariant:** a connection leaves only when all its requests are answered. The mesh keeps the
-//! order of one sender only, so a later request could otherwise overtake an earlier one.
+//! **Invariant:** a connection leaves only when all its responses have been sent. The mesh keeps
+//! the order of one sender only, so a later request could otherwise overtake an earlier one.
 //!
 //! # Non-obvious
 //! - The target fetches the connection's fetch session at its next request, as after a reconnect.
@@ -102,7 +102,7 @@ pub(in crate::server) struct Move {
     reason: Reason,
 }
 
-/// A connection that has stopped, with all its requests answered, in order to move.
+/// A connection that has stopped, with all its responses sent, in order to move.
 pub(in crate::server) struct Departure {
     pub(in crate::server) planned: Move,
     pub(in crate::server) connection: Connection,
@@ -163,7 +163,7 @@ pub(in crate::server) fn next_move(
     })
 }
 
-/// Waits until all requests are answered, and returns whether the connection can leave now. A
+/// Waits until all responses have been sent, and returns whether the connection can leave now. A
 /// further request that arrives meanwhile stays in `frames`, and waits only for a limited time.
 pub(in crate::server) async fn wait_to_leave(
     node: &Node,

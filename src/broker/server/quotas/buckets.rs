@@ -18,7 +18,7 @@ const CLIENT_ID_SIZE_MAX: usize = 255;
 /// How often buckets without connections or debt are dropped.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The most that a bucket can owe.
+/// The largest debt of a bucket.
 const DEBT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -171,7 +171,7 @@ impl Meter {
     }
 }
 
-/// Rounds up, so that a paused client is always told.
+/// Rounds up, so that a paused client always gets a nonzero throttle time.
 pub(in crate::server) fn throttle_time_ms(time: Duration) -> i32 {
     i32::try_from(time.min(PAUSE_MAX).as_micros().div_ceil(1000)).unwrap_or(i32::MAX)
 }

@@ -1,4 +1,4 @@
-//! Start and stop: shard 0 leads, the others follow its requests.
+//! Startup and shutdown, which shard 0 coordinates.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -41,16 +41,16 @@ use crate::shard::tiering::standing::set_lease_cluster;
 const NOT_FINALIZED: &str =
     "so newer features are off; when every node runs this release, run `ringlog cluster finalize`";
 
-/// How often the checkpoint files of the directories are written (Kafka's
-/// `log.flush.offset.checkpoint.interval.ms` is 60 s; ours also hold less per log).
+/// How often the directories' checkpoint files are written. Kafka's
+/// `log.flush.offset.checkpoint.interval.ms` is 60 s too; Ringlog's files hold less per log.
 const CHECKPOINT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
 
-/// What shard 0 opened.
+/// The result of opening the logs, on shard 0.
 pub struct Opened {
     pub cluster_id: Arc<str>,
     pub partition_count: usize,
     pub log_dirs: Vec<LogDirState>,
-    /// What an operator should know of the disks, a line each.
+    /// Information about the disks for the operator, one line per entry.
     pub disk: Vec<String>,
 }
 
@@ -164,8 +164,8 @@ impl Shard {
         })
     }
 
-    /// On shard 0: a clean stop of all logs; the markers if nothing had failed. One of several
-    /// directories that has failed goes without.
+    /// On shard 0: stops all logs cleanly, and writes the clean shutdown markers if nothing has
+    /// failed. If one of several directories has failed, only that one gets no marker.
     pub async fn close(&self) -> Result<(), ShardError> {
         let core = &self.core;
         core.begin_closing();
@@ -242,7 +242,7 @@ async fn start_single_node(
         || !image.security().is_empty()
         || image.mirrors().len() > 0
     {
-        // After an import, or a restore of the metadata log. The next start retries a failure.
+        // After an import, or a restore of the metadata log. The next startup retries a failure.
         let _ = driver.raise_format_version().await;
     }
     let previous = driver.controller().image().broker(core.config().node_id);
@@ -264,8 +264,8 @@ async fn start_single_node(
     Ok(opened.partition_count)
 }
 
-/// This process's registration: it bumps the leader epochs, so that what an earlier process
-/// appended is told from what this one will.
+/// Registers this process. That bumps the leader epochs, which distinguishes its appends from those
+/// of earlier processes.
 async fn register(
     core: &Rc<Core>,
     driver: &mut ControllerDriver,
@@ -310,8 +310,8 @@ async fn register(
     }
 }
 
-/// Finds out where the partitions are and records what the metadata has elsewhere; gives those that
-/// were not found and must stay offline.
+/// Locates the partitions, and updates the metadata for those found in another directory. Returns
+/// the partitions that were not found and must stay offline.
 async fn place(
     core: &Rc<Core>,
     driver: &mut ControllerDriver,
@@ -345,8 +345,8 @@ async fn place(
     Ok(Arc::new(absent))
 }
 
-/// Shard 0 writes a directory's checkpoint files from what all shards say. Each has a task of its
-/// own: a disk that hangs holds up only its own.
+/// On shard 0: periodically writes a directory's checkpoint files. Each directory has its own task,
+/// so that a hung disk delays no other.
 async fn write_checkpoints(core: Rc<Core>, index: usize) {
     loop {
         let pause = core.reactor().until_multiple_of(CHECKPOINT_INTERVAL);
@@ -381,7 +381,8 @@ async fn watch_journals(core: Rc<Core>, index: usize, directory: LogDirectory) {
     }
 }
 
-/// One of several directories that has failed has nothing to say any more.
+/// Stops this shard's logs and returns their checkpoint entries. A failed directory that the broker
+/// can do without contributes none.
 async fn stop_logs(core: Rc<Core>) -> Result<EntriesByDirectory, ShardError> {
     core.features().tell(|it| it.stop(&core));
     if core.is_cluster() {

@@ -1,4 +1,4 @@
-//! What all shards of a broker start from.
+//! The state from which all shards of a broker start.
 
 use std::sync::Arc;
 
@@ -90,7 +90,7 @@ impl ShardPlan {
         self
     }
 
-    /// For simulations alone: what is done wrong, and what is counted.
+    /// For simulations only: sets the injected bugs and the coverage points to count.
     pub fn instrumented(mut self, broken: Broken, landmarks: Landmarks) -> ShardPlan {
         (self.kernel.broken, self.kernel.landmarks) = (broken, landmarks);
         self

@@ -1,6 +1,6 @@
 //! Decides which partitions move to which shards. It has no clock, I/O or randomness.
 //!
-//! Each partition has a *home*, which is its place in the wide layout. Folding takes it away from
+//! Each partition has a *home*, which is its shard in the wide layout. Folding takes it away from
 //! there while its load is light, and only the relief of a busy shard changes its home.
 //!
 //! **Invariant:** a decision that was wrong or has failed is repeated only after a growing

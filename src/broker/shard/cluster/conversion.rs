@@ -47,7 +47,7 @@ pub(super) async fn convert(
 }
 
 async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardError> {
-    // Opening the log recovers it, and a refused start must change nothing.
+    // Opening the log recovers it, and a rejected startup must change nothing.
     if has_metadata_segment(&core.reactor().disk(), options).await? {
         let checked = Quorum::check_founding(core.reactor(), options).await;
         checked.map_err(ShardError::cluster)?;

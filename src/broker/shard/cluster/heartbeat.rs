@@ -97,7 +97,7 @@ fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
 }
 
 /// Returns whether the controller has accepted the heartbeat. A rejection may come from a deposed
-/// controller, so only the metadata tells a broker that it has been replaced.
+/// controller, so only the metadata shows a broker that it has been replaced.
 async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> bool {
     let request = NodeRequest::Control(ClusterRequest::Heartbeat(heartbeat));
     let timeout = core.cluster_config().session_timeout / 3;

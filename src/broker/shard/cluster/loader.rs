@@ -22,7 +22,7 @@ use super::forward::{NodeReply, NodeRequest};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 
-/// Requests that wait for the active controller. Further ones are refused.
+/// Requests that wait for the active controller. Further ones are rejected.
 const QUEUED_MAX: usize = 4096;
 
 /// Starts to serve a client of the controller listener, or says why not.

@@ -66,7 +66,7 @@ pub(super) async fn register(
     let broker_epoch = submit(starting, request).await?;
     shutdown_record::remove(core).await;
     recovery_marker::create(core).await?;
-    // The metadata may have changed since the survey.
+    // The metadata may have changed since the directory scan.
     loop {
         let (index, latest) = (node.quorum.applied_index(), node.loader.image());
         let has_deletions = !MetadataDelta::between(&image, &latest)

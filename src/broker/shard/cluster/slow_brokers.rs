@@ -28,8 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// A poll that is this late shows that this node has paused, which voids the trial.
 const OWN_PAUSE_MIN: Duration = Duration::from_millis(200);
 
-/// The pause after a trial that blames nobody. It is longer after a long trial, so that tests take
-/// little of slow disks and links.
+/// The pause after a trial that blames no broker. It is longer after a long trial, so that tests
+/// take little of slow disks and links.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 const PAUSE_FACTOR: u32 = 10;
@@ -222,7 +222,7 @@ impl Trial {
             run(&self.disks[index], node_id, SpeedTest::Disk(directory))
         };
         let link = |index: usize| run(&self.links[index], members[index + 1].0, SpeedTest::Link);
-        // It tells this broker's own slow link from a slow network.
+        // It distinguishes this broker's own slow link from a slow network.
         let opposite = async {
             while self.timings(reactor.now()).own_link_time() < SLOW_TIME_MIN {
                 let is_open = |it: &Cell<Test>| matches!(it.get(), Test::Since(_));

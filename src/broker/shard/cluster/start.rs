@@ -58,7 +58,7 @@ pub(super) struct Starting<'a> {
 }
 
 impl Starting<'_> {
-    /// Waits for something that needs the quorum, until the node fails or is told to stop.
+    /// Waits for something that needs the quorum, until the node fails or is stopped.
     pub(super) async fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, ShardError> {
         let reactor = self.core.reactor();
         let stopped = async {
@@ -108,7 +108,8 @@ impl Starting<'_> {
         prepared: &Prepared,
         endpoints: Vec<Endpoint>,
     ) -> Result<Registered, ShardError> {
-        // By stale metadata, the survey would misjudge the directories of newer partitions.
+        // With stale metadata, the directory scan would misjudge the directories of newer
+        // partitions.
         self.call(NodeRequest::Sync).await?;
         if restore::must_pause(self.core, &self.node.loader.image(), false).await {
             self.control(ClusterRequest::PauseRestoredMirrors).await?;

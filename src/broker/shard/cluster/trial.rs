@@ -1,7 +1,7 @@
 //! Compares the disks and links of three brokers, and finds the one that is much slower.
 //!
 //! **Invariant:** a part is slow only beside others that have finished the same test. Equally slow
-//! brokers, and a pause of the one that measures, blame nobody.
+//! brokers, and a pause of the one that measures, blame no broker.
 
 use std::time::Duration;
 

@@ -219,7 +219,7 @@ impl<M: StateMachine> Host<M> {
         Some(result)
     }
 
-    /// Runs after the other tasks that are ready, so the requests of one turn share a batch.
+    /// Runs after the other tasks that are ready, so the requests of one iteration share a batch.
     async fn append_batches(self: Rc<Self>, core: Rc<Core>) {
         while let Some(next) = self.step(&core, Runtime::next_batch) {
             let Some((number, batch)) = next else {

@@ -72,7 +72,7 @@ pub(super) fn run(core: &Rc<Core>, may_queue: bool, step: impl FnOnce(&Rc<Core>)
 }
 
 impl Shard {
-    /// Waits for the turn to decode or encode a coordinator's message, if it has many elements.
+    /// Waits for permission to decode or encode a coordinator's message, if it has many elements.
     pub(crate) async fn pace_coordinator_message(&self, element_count: usize) {
         if element_count < CHARGED_WORK_MIN || !is_busy(&self.core) {
             return charge(&self.core, element_count);

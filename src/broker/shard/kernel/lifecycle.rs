@@ -29,7 +29,7 @@ pub(in crate::shard) struct Lifecycle {
 /// Handles the events for a shard's server part.
 pub(in crate::shard) type ServerHandler = Rc<dyn Fn(ServerEvent)>;
 
-/// What a shard needs to serve clients.
+/// The parameters that a shard needs to serve clients.
 #[derive(Clone)]
 pub struct ServerStart {
     pub cluster_id: Arc<str>,

@@ -48,7 +48,8 @@ pub(super) fn covers(source: &Ends, sealed: &Statuses) -> bool {
 }
 
 /// Returns the batches that end all transactions and take a log from `end` to `next`, and the last
-/// header. If there is no room for the markers, it fails with the least `next` that has it.
+/// header. If there are too few offsets for the markers, it fails with the least `next` that has
+/// enough.
 pub(super) fn skip(
     log: &LogState,
     end: Offset,

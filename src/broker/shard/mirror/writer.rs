@@ -1,4 +1,4 @@
-//! Keeps mirrored topics read-only for everybody but their mirror.
+//! Keeps mirrored topics read-only for every writer except their mirror.
 
 use ringlog_base::batch::TransactionMarker;
 use ringlog_base::types::{KafkaErrorCode, MirrorPhase, TopicId};
@@ -27,7 +27,7 @@ impl SoleWriter for MirrorWriter {
         image.mirrored_topic(topic_id).is_some()
     }
 
-    /// Another broker may already have told the operator that the promotion is complete.
+    /// Another broker may already have reported to the operator that the promotion is complete.
     fn rejection(&self, core: &Core, replica: &Replica) -> Rejection {
         let image = core.image();
         match image

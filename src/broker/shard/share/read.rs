@@ -59,7 +59,7 @@ pub(super) struct Batch<'a> {
 /// The result of one disk read.
 struct ReadAhead {
     first_offset: Offset,
-    /// It has exactly one piece.
+    /// It has exactly one buffer.
     all: Found,
     /// For each batch, the offset and the byte position that follow it.
     ends: Vec<(Offset, usize)>,
@@ -303,8 +303,8 @@ async fn load(
     }
 }
 
-/// Reads from the disk or the object store. Returns the batches in one piece, or `None` if the read
-/// takes too long or the log has changed meanwhile.
+/// Reads from the disk or the object store. Returns the batches in one buffer, or `None` if the
+/// read takes too long or the log has changed meanwhile.
 pub(super) async fn read(
     core: &Rc<Core>,
     partition: TopicIdPartition,

@@ -130,7 +130,8 @@ impl Shares {
         }
     }
 
-    /// Notes a new high watermark or role. A task reacts, because the caller is inside the replica.
+    /// Records a new high watermark or role. A task reacts, because the caller is inside the
+    /// replica.
     pub(in crate::shard) fn partition_changed(&self, partition: &TopicIdPartition) {
         if self.hosted.borrow().contains_key(partition) {
             self.changed.borrow_mut().insert(*partition);

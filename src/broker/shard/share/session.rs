@@ -154,7 +154,7 @@ impl Shard {
     }
 }
 
-/// Tells every shard, because the member may hold records of partitions that it has forgotten.
+/// Notifies every shard, because the member may hold records of partitions that it has forgotten.
 fn announce_closed(core: &Core, group_id: &Arc<str>, holder: Holder, end: SessionEnd) {
     for shard in core.shard_ids() {
         let notice = ShareNotice::Closed(Arc::clone(group_id), holder, end);

@@ -1,4 +1,4 @@
-//! The standing watch of a share session, which tells its fetches the partitions to visit.
+//! The standing watch of a share session, which lists the partitions that its fetches must visit.
 //!
 //! A partition starts *active*. When a fetch leaves it with nothing to acquire, its owner *parks*
 //! the watch there, and later fetches skip it. At the next change, the owner makes it active again

@@ -1,5 +1,5 @@
 //! The controller of a single node, on shard 0. Each change is durable and applied by every shard
-//! before it is answered. Later requests do not wait for a disk that hangs.
+//! before it is acknowledged. Later requests do not wait for a disk that hangs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -31,8 +31,8 @@ use crate::shard::kernel::metadata::control::{Decided, Settling};
 use crate::shard::kernel::metadata::descriptors::{coordinator_partitions_left, partitions_left};
 use crate::shard::kernel::metadata::log_work;
 
-/// Bytes of the records of one request, hence of one batch of the metadata log: what one read of it
-/// at a start must hold. Kafka's is 8 MiB too (`MAX_BATCH_SIZE_BYTES`).
+/// The most record bytes of one request, and hence of one metadata batch, which a single read at
+/// startup must hold. Kafka's `MAX_BATCH_SIZE_BYTES` is 8 MiB too.
 pub(in crate::shard) const RECORDS_SIZE_MAX: usize = 8 << 20;
 
 type Job = (ReplyTo<Decided>, ClusterRequest);
@@ -48,8 +48,8 @@ pub(in crate::shard) struct SingleNode {
 
 impl Feature for SingleNode {}
 
-/// Requests that wait for the controller. Each belongs to a request of a connection, of which each
-/// has a bounded number.
+/// Requests that wait for the controller. They are bounded, because each connection has a limited
+/// number of requests in flight.
 #[derive(Clone, Default)]
 pub(in crate::shard) struct ControllerQueue {
     waiting: Rc<RefCell<VecDeque<Job>>>,
@@ -76,14 +76,14 @@ pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo<Decided>, request: 
             queue.waiting.borrow_mut().push_back((to, request));
             queue.changed.notify_all();
         }
-        // As those were told who waited: clients ask again, and the broker may be back by then.
+        // Queued requests got the same error. Clients retry, and the broker may be back by then.
         None if core.is_cluster() => core.answer(to, Err(KafkaErrorCode::REQUEST_TIMED_OUT)),
         None => core.answer(to, Err(KafkaErrorCode::KAFKA_STORAGE_ERROR)),
     }
 }
 
-/// Answers everything that waits for a controller that has ended, and lets nothing more wait: the
-/// end of the broker waits for what its connections have asked.
+/// Fails all queued and future requests once the controller has ended, because shutdown waits for
+/// the connections' pending requests.
 fn refuse_all(core: &Core) {
     let queue = SingleNode::of(core).controller.take().unwrap_or_default();
     for (to, _) in queue.waiting.take() {
@@ -91,7 +91,7 @@ fn refuse_all(core: &Core) {
     }
 }
 
-/// What a request is answered, or why it is not served.
+/// The response to a request, or the reason why it is not served.
 type Answer = Result<ControllerResponse, KafkaErrorCode>;
 
 /// The controller with its log, before it serves requests.
@@ -123,18 +123,18 @@ impl ControllerDriver {
         &self.controller
     }
 
-    /// Where the next record goes: the epoch of a broker that registers now.
+    /// Returns the offset of the next record, which is the epoch of a broker that registers now.
     pub(in crate::shard) fn end_offset(&self) -> i64 {
         self.log.end_offset()
     }
 
-    /// Has the next registration pass an epoch that an earlier start has noted; `true` if the
-    /// metadata say something else.
+    /// Makes the next registration exceed an epoch that an earlier startup has persisted. Returns
+    /// whether the metadata has a different epoch.
     pub(in crate::shard) fn recall_epoch(&mut self, epoch: LeaderEpoch) -> bool {
         self.controller.recall_epoch(epoch)
     }
 
-    /// Before any partition is opened.
+    /// Raises all partitions to the latest leader epoch. Must run before any partition is opened.
     pub(in crate::shard) async fn lead_all_in_latest_epoch(&mut self) -> Result<(), ShardError> {
         let records = self.controller.lead_all_in_latest_epoch();
         if !records.is_empty() {
@@ -165,8 +165,8 @@ impl ControllerDriver {
         Ok(())
     }
 
-    /// Has the metadata know, before anybody is served, what the logs have seen given out: they may
-    /// have been restored from a copy that is older.
+    /// Advances the metadata past the values that the logs show to be in use, before clients are
+    /// served. The metadata may have been restored from an older copy.
     pub(in crate::shard) async fn catch_up(&mut self, ahead: LogsAhead) -> Result<(), ShardError> {
         let request = ControllerRequest::CatchUp(ahead);
         let now = self.core.reactor().now();
@@ -445,7 +445,7 @@ impl ControllerDriver {
         }
     }
 
-    /// Whether a simulation has it acknowledged and not carried out.
+    /// Returns whether an injected bug acknowledges this request without applying it.
     fn is_forgotten(&self, request: &ControllerRequest) -> bool {
         match request {
             ControllerRequest::DeleteTopics(_) => {
@@ -465,7 +465,7 @@ impl ControllerDriver {
         self.commit_any(&records).await
     }
 
-    /// Makes older releases refuse the directory, which they could not replay. Logs a failure.
+    /// Makes older releases reject the directory, which they could not replay. Logs a failure.
     pub(in crate::shard) async fn raise_format_version(&self) -> Result<(), LogError> {
         let raised = self.core.metadata_directory().raise_format_version().await;
         raised.inspect_err(|error| {
@@ -522,13 +522,13 @@ fn creates_coordinator_topic(request: &ControllerRequest) -> bool {
     matches!(topics.as_slice(), [(name, _)] if is_internal_topic(name))
 }
 
-/// Whether a request wants only to know what would become of a change of settings.
+/// Returns whether a request only validates a configuration change.
 fn is_tried(request: &ControllerRequest) -> bool {
     matches!(request, ControllerRequest::AlterConfigs(asked) if asked.validate_only)
 }
 
-/// What has the settings that a request wants, changed or not: an earlier one that wanted the same
-/// may still be made true, and its client have given up waiting.
+/// Returns the resources that now have the requested settings, even if this request changed
+/// nothing. An identical earlier request, whose client has timed out, may still be being applied.
 fn altered(reply: &ControllerResponse) -> Vec<ConfigResource> {
     let ControllerResponse::AlterConfigs(results) = reply else {
         return Vec::new();

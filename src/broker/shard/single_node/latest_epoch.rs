@@ -1,10 +1,10 @@
-//! The latest leader epoch, beside the metadata log.
+//! Persists the latest leader epoch in a file outside the metadata log.
 //!
-//! Each start leads all partitions in an epoch that is later than any before, and clients go by the
-//! latest that they have seen: they take no older metadata, and who asks by an epoch that the
-//! broker does not know is refused. A metadata log that was restored from an older copy goes back
-//! to epochs that clients have passed, and the log of a partition that nobody writes to knows no
-//! better. So the epoch also stands in a file of its own, which such a copy leaves alone.
+//! Each startup leads all partitions in a new, higher epoch. Clients keep the highest epoch that
+//! they have seen and ignore older metadata, and the broker rejects a request with an epoch that it
+//! does not know. A metadata log restored from an older copy reverts to epochs that clients have
+//! passed, and the log of an idle partition has no later one. The epoch is therefore also kept in
+//! its own file, which such a restore leaves alone.
 
 use std::rc::Rc;
 
@@ -12,13 +12,13 @@ use ringlog_base::types::LeaderEpoch;
 
 use crate::shard::kernel::core::Core;
 
-/// A decimal number.
+/// Contains the epoch as a decimal number.
 const FILE: &str = "ringlog-leader-epoch";
 
 const SIZE_MAX: usize = 64;
 
-/// What an earlier start has noted; `None` where none has, or it cannot be read: then there is only
-/// the metadata log, and what the partitions' logs know.
+/// Returns the epoch that an earlier startup has persisted, or `None` if the file is missing or
+/// unreadable. Only the metadata log and the partitions' logs then determine the epoch.
 pub(in crate::shard) async fn noted(core: &Rc<Core>) -> Option<LeaderEpoch> {
     let path = core.metadata_directory().path().join(FILE);
     let text = core
@@ -31,7 +31,7 @@ pub(in crate::shard) async fn noted(core: &Rc<Core>) -> Option<LeaderEpoch> {
     (epoch >= 0).then_some(epoch)
 }
 
-/// Notes the epoch, before a client is told of it. A start can do without.
+/// Persists the epoch before any client sees it. A failure does not abort startup.
 pub(in crate::shard) async fn note(core: &Rc<Core>, epoch: LeaderEpoch) {
     let text = format!("{epoch}\n");
     if let Err(error) = core.metadata_directory().replace_file(FILE, text).await {

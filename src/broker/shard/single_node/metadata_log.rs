@@ -1,5 +1,5 @@
-//! The log of the metadata, `__cluster_metadata-0`: a log like any other, in class P, whose batches
-//! are groups of metadata records.
+//! The metadata log, `__cluster_metadata-0`. It is an ordinary power-safe log whose batches are
+//! groups of metadata records.
 //!
 //! A snapshot replaces the records when they grow too large. Its file holds a CRC-32C of the rest,
 //! the offset at which the log continues, and the state as a quorum's snapshot encodes it.
@@ -27,7 +27,7 @@ use crate::shard::kernel::error::ShardError;
 /// One node has no quorum and no elections.
 const EPOCH: LeaderEpoch = 0;
 
-/// How much of the log is read at once at start.
+/// The size of one read of the log at startup.
 const READ_SIZE: usize = 1 << 20;
 
 /// Largest payload of a batch of the metadata log when decompressed (they are not compressed).
@@ -166,12 +166,12 @@ impl MetadataLog {
         reactor: &Reactor,
         records: &[AnyRecord],
     ) -> Result<(), ShardError> {
-        // A request may be left from a connection that the stop has cut off: the state does not run
-        // ahead of the log for it.
+        // A request may remain from a connection that shutdown has closed. It must not advance the
+        // state beyond the log.
         if self.log.is_closed() {
             return Err(ShardError::Stopped);
         }
-        // Nothing is queued for a log that writes no more.
+        // Queue nothing for a log that has failed.
         if let Some(error) = self.log.progress().failed {
             return Err(ShardError::Storage(error.to_string()));
         }

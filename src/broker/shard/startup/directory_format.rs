@@ -1,4 +1,4 @@
-//! Before anything in a log directory is changed: is it in a format that this release reads?
+//! Checks that this release can read a log directory's format, before anything in it is changed.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -12,10 +12,10 @@ use crate::shard::kernel::error::ShardError;
 
 pub(super) const META_PROPERTIES: &str = "meta.properties";
 
-/// A small text file is never larger.
+/// The size limit of a small text file.
 const TEXT_SIZE_MAX: usize = 64 << 10;
 
-/// What a Kafka broker has in its log directory and we never had before `meta.properties` named our
+/// Files in Kafka's log directory that Ringlog never wrote before `meta.properties` named its
 /// format.
 const KAFKAS_FILES: [&str; 3] = [
     "bootstrap.checkpoint",
@@ -23,25 +23,25 @@ const KAFKAS_FILES: [&str; 3] = [
     "cleaner-offset-checkpoint",
 ];
 
-/// What only Kafka has in its metadata log. In Kafka 4.4, a controller and a node that has never
-/// started have none of [`KAFKAS_FILES`].
+/// Files that only Kafka has in its metadata log. In Kafka 4.4, a controller and a node that has
+/// never started have none of [`KAFKAS_FILES`].
 const KAFKAS_METADATA_FILES: [&str; 2] =
     ["00000000000000000000-0000000000.checkpoint", "quorum-state"];
 
-/// Whose a log directory is.
+/// The software that wrote a log directory.
 pub(in crate::shard) enum Origin {
-    /// Ours, in a format that this release reads, or nobody's yet.
+    /// The directory is in a Ringlog format that this release reads, or unformatted.
     Ours,
-    /// Kafka's; a file that only Kafka writes.
+    /// The directory is Kafka's. The value names a file that only Kafka writes.
     Kafkas(String),
-    /// It was Kafka's: a start has begun to make it ours and has not ended that.
+    /// An earlier startup began to import the directory from Kafka, and did not finish.
     TakeOverUnderWay,
-    /// A newer release's, or its format cannot be told: why it is refused.
+    /// The format is that of a newer release, or cannot be determined.
     Refused(ShardError),
 }
 
-/// Whose a directory is, with nothing changed in it; an error is its disk's. The caller holds the
-/// directory's lock.
+/// Determines a directory's origin without changing it. Only I/O failures are errors. The caller
+/// holds the directory's lock.
 pub(in crate::shard) async fn origin(disk: &Disk, path: &Path) -> std::io::Result<Origin> {
     let refuse = |what: String| Ok(Origin::Refused(ShardError::directory(path, what)));
     let text = match read_meta_properties(disk, path).await {
@@ -81,7 +81,7 @@ pub(super) async fn read_meta_properties(disk: &Disk, path: &Path) -> std::io::R
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The first of these files that is there.
+/// Returns the first of the `wanted` files that exists.
 async fn has(disk: &Disk, path: &Path, wanted: &[&str]) -> std::io::Result<Option<String>> {
     let entries = disk.list_dir(path).await?.into_iter();
     let mut names = entries.map(|entry| entry.name);

@@ -28,7 +28,7 @@ pub struct FormatOutcome {
     pub first_release: Release,
 }
 
-/// What was formatted.
+/// The result of formatting.
 pub struct Formatted {
     pub cluster_id: String,
     /// In the order of `log.dirs`, and whether each had been formatted before.

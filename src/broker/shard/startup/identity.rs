@@ -1,13 +1,14 @@
-//! Whose a partition's directory is.
+//! Determines which partition a directory belongs to.
 //!
-//! `partition.metadata` says so, and Kafka's format of it has no checksum: a bit that flips makes
-//! the id of another topic of it. So an id that the metadata does not know says by itself nothing.
-//! That of a deleted topic was known once. One that never was, under the name of a partition that
-//! should be there, is damage: Kafka would put the directory aside and make the partition anew.
+//! `partition.metadata` has the topic ID, but Kafka's format has no checksum, so a flipped bit
+//! yields another ID. An ID that the metadata lacks therefore proves nothing by itself. The ID of a
+//! deleted topic was known once. An ID that was never known, under the name of an expected
+//! partition, means corruption; Kafka would rename the directory and recreate the partition.
 //!
-//! A partition gets its directory when the record that makes it is durable. So one that is unknown
-//! altogether was made by a record that the metadata log has lost since, by damage or because an
-//! older copy was restored, or somebody has put it there. No torn end takes such a record.
+//! A partition's directory is created only after the record that creates the partition is durable,
+//! so a torn write cannot lose that record. A completely unknown partition thus means that the
+//! metadata log is corrupt or was restored from an older copy, or that an operator has put the
+//! directory there.
 
 use std::collections::BTreeSet;
 
@@ -15,37 +16,38 @@ use ringlog_base::types::{PartitionIndex, TopicId, TopicIdPartition};
 use ringlog_formats::log_state::{decode_partition_metadata, encode_partition_metadata};
 use ringlog_machines::metadata::MetadataImage;
 
-/// Bits by which a damaged text may differ from the one that was written. Those of two topics
-/// differ in dozens, since ids are random.
+/// The most bits by which a corrupt file may differ from the original. Topic IDs are random, so the
+/// files of two topics differ in dozens of bits.
 const FLIPPED_BITS_MAX: u32 = 8;
 
-/// What is known of topics at a start.
+/// The topics that are known at startup.
 pub(in crate::shard) struct KnownTopics<'a> {
     pub(in crate::shard) image: &'a MetadataImage,
-    /// The ids of all that were ever deleted.
+    /// The IDs of all topics that were ever deleted.
     pub(in crate::shard) deleted: &'a BTreeSet<TopicId>,
     pub(in crate::shard) is_cluster: bool,
 }
 
-/// What a directory holds.
+/// The identity of a partition's directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::shard) enum Identity {
-    /// A partition that the metadata has here.
+    /// A partition that the metadata assigns to this node.
     Known(TopicIdPartition),
-    /// The same, and the file that says so has some wrong bits.
+    /// Like `Known`, but `partition.metadata` has some flipped bits.
     Flipped(TopicIdPartition),
-    /// What is left of a deleted topic, or a partition under another topic's name: a copy, or one
-    /// that somebody has renamed.
+    /// The remains of a deleted topic, or a partition that was copied or renamed to another topic's
+    /// name.
     Stray(TopicId),
     /// A partition that the metadata log has never had, or has lost.
     Unknown(TopicId),
-    /// It has the name of this partition, and says something else that cannot be true.
+    /// The directory has this partition's name, but its `partition.metadata` contradicts that and
+    /// cannot be right.
     Unclear(TopicIdPartition),
 }
 
 impl KnownTopics<'_> {
-    /// What the directory of partition `index` of the topic named `name` holds, by the text of its
-    /// `partition.metadata`; `None` if neither of them says anything.
+    /// Identifies the directory of partition `index` of topic `name` from the text of its
+    /// `partition.metadata`. Returns `None` if neither the name nor the text identifies anything.
     pub(in crate::shard) fn identify(
         &self,
         (name, index): (&str, PartitionIndex),
@@ -60,7 +62,7 @@ impl KnownTopics<'_> {
         let named = named.map(|topic| partition_of(topic.topic_id));
         let named = named.filter(is_there);
         let said = decode_partition_metadata(&String::from_utf8_lossy(text)).ok();
-        // Under another name nobody would look for it: the log is opened by its topic's.
+        // The name must match too, because a log is opened by its topic's name.
         if let Some(partition) = named.filter(|named| said == Some(named.topic_id)) {
             return Some(Identity::Known(partition));
         }
@@ -84,7 +86,7 @@ impl KnownTopics<'_> {
     }
 }
 
-/// Whether this was the text of a topic's partitions, but for some flipped bits.
+/// Returns whether `text` is this topic's `partition.metadata`, apart from a few flipped bits.
 fn is_nearly(text: &[u8], topic_id: TopicId) -> bool {
     let written = encode_partition_metadata(topic_id).into_bytes();
     let flipped = text.iter().zip(&written).map(|(a, b)| (a ^ b).count_ones());

@@ -8,7 +8,7 @@ use ringlog_storage::log::{LogDirectory, LogError};
 use super::identity::KnownTopics;
 use crate::shard::kernel::core::Core;
 
-/// A log that was renamed out of use so that its copy could take over.
+/// A log that was renamed out of use so that its copy could replace it.
 pub(super) struct MovedSource {
     pub(super) partition: TopicIdPartition,
     pub(super) directory_id: DirectoryId,

@@ -30,8 +30,8 @@ pub(in crate::shard) struct Membership {
     pub(super) first_release: Release,
 }
 
-/// Refuses to create a single node whose bootstrap server may be another host. An existing single
-/// node keeps starting, with a warning.
+/// Rejects the creation of a single node whose bootstrap server may be another host. An existing
+/// single node keeps starting, with a warning.
 pub(super) async fn check_bootstrap_server(
     reactor: &Reactor,
     config: &BrokerConfig,
@@ -63,7 +63,7 @@ pub(super) async fn check_bootstrap_server(
     Ok(())
 }
 
-/// Refuses a cluster node's first directory if it is unformatted or Kafka's, before the directory
+/// Rejects a cluster node's first directory if it is unformatted or Kafka's, before the directory
 /// is created, locked or imported. Disk errors are left to the later steps, which report them.
 pub(super) async fn check_before_claim(
     disk: &Disk,

@@ -1,5 +1,5 @@
-//! The log directories before anything is opened in them: are they ours, are they free, do they
-//! belong together?
+//! Checks, before any log is opened, that the log directories belong to this broker, are not in use
+//! and are consistent with each other.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -22,18 +22,18 @@ use crate::shard::kernel::error::ShardError;
 
 const LOCK_FILE: &str = ".lock";
 
-/// Written as the last thing of a clean stop, removed as the first of a start (Kafka's name).
+/// Written last in a clean shutdown, and removed first at startup. The name is Kafka's.
 const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
 
-/// How long a start waits for a lock that somebody holds, and how often it looks.
+/// How long startup waits for a lock that another process holds, and how often it retries.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(2);
 const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The name of the metadata log's directory.
 const METADATA_LOG: &str = "__cluster_metadata-0";
 
-/// The locks of the log directories. All shards hold them until they have ended with all that they
-/// have begun: a rename that the disk holds back must not happen to the next broker's files.
+/// The locks of the log directories. All shards hold them until their pending I/O has ended, so
+/// that a delayed rename cannot affect the files of the next broker process.
 #[derive(Clone, Default)]
 pub(in crate::shard) struct DirectoryLocks(Arc<Mutex<Vec<FileLock>>>);
 
@@ -44,11 +44,11 @@ impl DirectoryLocks {
     }
 }
 
-/// All of `log.dirs`, in their order.
+/// The prepared entries of `log.dirs`, in order.
 pub(in crate::shard) struct Prepared {
     pub(in crate::shard) cluster_id: String,
     pub(in crate::shard) directories: Vec<PreparedDirectory>,
-    /// Which of them had been formatted before.
+    /// Whether each directory had been formatted before.
     pub(in crate::shard) were_formatted: Vec<bool>,
     /// Whether the node runs in cluster mode.
     pub(in crate::shard) is_cluster: bool,
@@ -62,14 +62,14 @@ pub(in crate::shard) struct Prepared {
 
 /// Why a directory cannot be used.
 pub(super) enum Trouble {
-    /// Its disk: the others can do without it, unless it has the metadata.
+    /// An I/O error. The broker can run without the directory, unless it holds the metadata log.
     Disk(ShardError),
-    /// Somebody has to correct something first.
+    /// A problem that the operator must correct first.
     Mistake(ShardError),
 }
 
 impl Trouble {
-    /// What is left of a directory that the broker can do without.
+    /// Returns the reason why the directory is offline, or an error if startup must fail.
     fn survived(self, index: usize) -> Result<String, ShardError> {
         match self {
             Trouble::Disk(error) if index != METADATA_DIRECTORY => Ok(error.to_string()),
@@ -78,10 +78,10 @@ impl Trouble {
     }
 }
 
-/// What the directories are claimed for.
+/// Why the directories are claimed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::shard) enum Purpose<'a> {
-    /// One of Kafka's is taken over.
+    /// Startup, which imports a Kafka directory.
     Start,
     Format,
     /// Formats a new node as a cluster member, even if its configuration names no other node.
@@ -108,10 +108,10 @@ pub(in crate::shard) async fn prepare(
     Ok(prepared)
 }
 
-/// Makes the directories this process's, and this broker's if they are nobody's. What can be read
-/// must belong together, as in Kafka's `MetaPropertiesEnsemble`. A start formats the directories of
-/// a new broker only, all or none: an empty one of a broker that has run may be that of a disk
-/// which is not mounted, and what is written there is gone when it is.
+/// Locks the directories, and assigns unformatted ones to this broker. The readable ones must be
+/// consistent, as in Kafka's `MetaPropertiesEnsemble`. Startup formats only the directories of a
+/// new broker, and then all or none. An empty directory of an established broker may be the mount
+/// point of an unmounted disk, and mounting the disk would hide everything written there.
 pub(in crate::shard) async fn claim(
     reactor: &Reactor,
     config: &BrokerConfig,
@@ -167,7 +167,8 @@ pub(in crate::shard) async fn claim(
     if let Some(reason) = directories.iter().find_map(|of| of.refused.as_ref())
         && !is_established
     {
-        // Nobody is served yet who could do without it, and the next start would refuse it.
+        // A new broker has no clients to keep serving, and the next startup would reject the
+        // unformatted directory.
         return Err(ShardError::Directory(reason.clone()));
     }
     Ok(Prepared {
@@ -214,7 +215,7 @@ async fn examine(disk: &Disk, path: &Path) -> Result<DiskFacts, Trouble> {
     facts.map_err(|error| fail(format!("cannot inspect its file system: {error}")))
 }
 
-/// One directory under two names would be two to everybody.
+/// Rejects a directory that is listed under two names, because it would be treated as two.
 fn check_names(directories: &[PreparedDirectory]) -> Result<(), ShardError> {
     for (index, directory) in directories.iter().enumerate() {
         let same = |other: &&PreparedDirectory| {
@@ -255,7 +256,7 @@ async fn take_all(
     Ok(identities)
 }
 
-/// Locks a directory and reads whose it is.
+/// Locks a directory and reads its identity.
 async fn take(
     reactor: &Reactor,
     config: &BrokerConfig,
@@ -303,8 +304,8 @@ async fn take(
     }
 }
 
-/// Takes the directory's lock. That of a process that was killed may go a little later than the
-/// process: whoever restarts it at once need not try again.
+/// Takes the directory's lock. Waits briefly, because the lock of a killed process can outlive it,
+/// and an immediate restart should succeed.
 async fn lock(reactor: &Reactor, disk: &Disk, path: &Path) -> std::io::Result<FileLock> {
     let deadline = reactor.now() + LOCK_WAIT_MAX;
     loop {
@@ -359,7 +360,8 @@ pub(super) fn check_owner(
     Ok(())
 }
 
-/// Whether the directories belong to this broker and to each other; the cluster that they are of.
+/// Checks that the directories belong to this broker and to one cluster, and returns the cluster
+/// ID.
 fn check_identities(
     config: &BrokerConfig,
     directories: &[PreparedDirectory],
@@ -405,8 +407,9 @@ fn check_identities(
     Ok(known.first().map(|(_, first)| first.cluster_id.clone()))
 }
 
-/// Whether a directory has the metadata log. It is made once all directories are formatted, so a
-/// broker without it has no partition anywhere: a first start that was interrupted goes on.
+/// Returns whether a directory has the metadata log. That is created after all directories are
+/// formatted, so a broker without it has no partitions, and an interrupted first startup can
+/// resume.
 pub(super) async fn has_metadata(disk: &Disk, path: &Path) -> Result<bool, ShardError> {
     match disk.list_dir(&path.join(METADATA_LOG)).await {
         Ok(_) => Ok(true),
@@ -415,7 +418,7 @@ pub(super) async fn has_metadata(disk: &Disk, path: &Path) -> Result<bool, Shard
     }
 }
 
-/// Refuses an unformatted directory of a broker that has run.
+/// Rejects an unformatted directory of a broker that has run.
 fn check_formatted(
     directories: &[PreparedDirectory],
     identities: &[Option<MetaProperties>],
@@ -433,8 +436,8 @@ fn check_formatted(
     Err(ShardError::directory(&directory.path, what))
 }
 
-/// A start needs room. And only the first directory may hold the metadata: a broker that began with
-/// another one would know of no topic.
+/// Checks that a directory has enough free space for startup, and that only the first one holds the
+/// metadata log. A broker that started with another one first would know no topics.
 async fn check_place(
     disk: &Disk,
     config: &BrokerConfig,
@@ -468,7 +471,7 @@ fn random_id(reactor: &Reactor) -> [u8; 16] {
     bytes
 }
 
-/// Makes an empty directory the broker's.
+/// Formats an empty directory for this broker.
 async fn format_directory(
     disk: &Disk,
     path: &Path,
@@ -504,18 +507,18 @@ async fn format_directory(
     Ok(())
 }
 
-/// Makes the directory's own name durable, and those of the directories above it: any of them may
-/// just have been made. A power cut would take the directory with all that is in it.
+/// Makes the entries of the directory and its ancestors durable, because any of them may be new. A
+/// power loss could otherwise remove the directory with all its contents.
 async fn sync_ancestors(disk: &Disk, path: &Path) -> Result<(), ShardError> {
     for ancestor in path.ancestors().skip(1) {
-        // A relative path ends with an empty one.
+        // The last ancestor of a relative path is empty.
         let ancestor = match ancestor.as_os_str().is_empty() {
             true => Path::new("."),
             false => ancestor,
         };
         match disk.sync_dir(ancestor).await {
             Ok(()) => {}
-            // Not ours, and so not made just now.
+            // This process cannot have created a directory that it may not open.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
             Err(error) => {
                 let ancestor = ancestor.display();
@@ -527,7 +530,7 @@ async fn sync_ancestors(disk: &Disk, path: &Path) -> Result<(), ShardError> {
     Ok(())
 }
 
-/// Whether there was a marker; it is durably gone before the first append.
+/// Durably removes the clean shutdown marker before the first append. Returns whether it existed.
 async fn take_marker(disk: &Disk, path: &Path) -> Result<bool, ShardError> {
     let fail = |error: std::io::Error| ShardError::directory(path, error);
     match disk.remove_file(&path.join(CLEAN_SHUTDOWN_MARKER)).await {
@@ -540,7 +543,7 @@ async fn take_marker(disk: &Disk, path: &Path) -> Result<bool, ShardError> {
     }
 }
 
-/// The last thing of a clean stop.
+/// Writes the marker, as the last step of a clean shutdown.
 pub(in crate::shard) async fn write_marker(disk: &Disk, path: &Path) -> Result<(), ShardError> {
     let text = b"{\"version\":0,\"brokerEpoch\":-1}".to_vec();
     disk.write_file(&path.join(CLEAN_SHUTDOWN_MARKER), text)
@@ -565,7 +568,8 @@ pub(in crate::shard) fn report_disks(
     lines
 }
 
-/// What an operator should know of a directory's disk, a line each; one of several is named.
+/// Describes a directory's disk for the operator, one line per entry. The directory is named if
+/// there are several.
 fn describe(directory: &PreparedDirectory, caveats: &[Caveat], is_named: bool) -> Vec<String> {
     let Some(facts) = &directory.facts else {
         return Vec::new();

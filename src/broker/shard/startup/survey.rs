@@ -1,8 +1,8 @@
-//! What lies in the log directories at a start: which partition is where, what is left of
-//! deletions, and what the metadata does not know.
+//! Scans the log directories at startup for partitions, leftovers of deletions and directories that
+//! the metadata does not know.
 //!
-//! A partition is where its directory is found, wherever the metadata has it: whoever stops the
-//! broker may move one to another log directory.
+//! A partition is served from where its directory is found, whatever the metadata says, because an
+//! operator may move it to another log directory while the broker is stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -32,15 +32,15 @@ use crate::shard::kernel::metadata::partition_file::identify;
 use crate::shard::kernel::metadata::partition_file::parse_partition;
 use crate::shard::kernel::metadata::partition_file::read_metadata;
 
-/// What the name of a directory ends with that belongs to no partition (Kafka's name for it). It is
-/// kept: whoever is sure may remove it.
+/// Kafka's suffix for a directory that belongs to no partition. The broker keeps such a directory,
+/// and the operator may remove it.
 const STRAY_SUFFIX: &str = "-stray";
 
 /// Where the partitions of this node are.
 #[derive(Default)]
 pub(in crate::shard) struct Survey {
     found: BTreeMap<TopicIdPartition, (DirectoryId, PathBuf)>,
-    /// Directories with the name of a partition that say something else, which is wrong.
+    /// Directories that have a partition's name, but an incorrect `partition.metadata`.
     unclear: Vec<(TopicIdPartition, (DirectoryId, PathBuf))>,
     /// Directories with records of partitions that the metadata does not know.
     unknown: Vec<PathBuf>,
@@ -52,17 +52,17 @@ pub(in crate::shard) struct Survey {
     pub(super) is_cluster: bool,
 }
 
-/// What ends the survey of a directory.
+/// An error that ends the scan of a directory.
 enum Trouble {
-    /// Its disk.
+    /// An I/O error.
     Disk(LogError),
-    /// Somebody has to correct something first.
+    /// A problem that the operator must correct first.
     Mistake(ShardError),
 }
 
 impl Survey {
-    /// The partitions that are in another directory than the metadata has them, or that it has
-    /// nowhere; what is nowhere at all is made in `first`.
+    /// Returns the partitions whose directory differs from the one in the metadata. Those that are
+    /// neither found nor assigned to a directory go to `first`.
     pub(in crate::shard) fn moved(
         &self,
         image: &MetadataImage,
@@ -162,7 +162,7 @@ async fn delete_replica(
     deleted.map_err(Trouble::Disk)
 }
 
-/// The partitions of which a node has a replica, and where the metadata has that.
+/// Returns the partitions that have a replica on a node, each with its directory in the metadata.
 pub(super) fn own_partitions(
     image: &MetadataImage,
     node_id: i32,
@@ -180,9 +180,9 @@ pub(super) fn own_partitions(
     })
 }
 
-/// On shard 0, before any log is opened: removes what deletions have put aside, puts aside what
-/// the metadata does not know, so that a new topic of the same name finds its place free, and
-/// says where the other partitions are. A directory that cannot be looked through is offline.
+/// On shard 0, before any log is opened: removes the directories marked as deleted, renames strays
+/// so that a new topic can reuse their names, and locates the other partitions. A log directory
+/// that cannot be scanned goes offline.
 pub(in crate::shard) async fn survey_directories(
     core: &Rc<Core>,
     known: &KnownTopics<'_>,
@@ -215,8 +215,8 @@ pub(in crate::shard) async fn survey_directories(
     if let [first, others @ ..] = &survey.unknown[..] {
         return Err(is_unknown(first, others.len()));
     }
-    // What has the name of a partition that is nowhere else is that partition: its log says
-    // what is wrong, and nothing is made in its place.
+    // A directory with the name of a partition that is found nowhere else counts as that partition.
+    // Opening its log reports the problem, and no new log replaces it.
     for (partition, place) in std::mem::take(&mut survey.unclear) {
         survey.found.entry(partition).or_insert(place);
     }
@@ -508,8 +508,8 @@ async fn segments(core: &Core, directory: &Path) -> std::io::Result<Vec<PathBuf>
     Ok(segments.map(|name| directory.join(name)).collect())
 }
 
-/// On shard 0, of a metadata log that has nothing: that is how a broker begins, and there are
-/// no partitions then. Otherwise all of them would be put aside.
+/// On shard 0, if the metadata log is empty: checks that there are no partitions, as at a first
+/// startup. Otherwise all of them would be treated as strays.
 pub(in crate::shard) async fn check_is_first_start(core: &Core) -> Result<(), ShardError> {
     for (_, directory) in core.online_directories() {
         let path = directory.path();
@@ -559,7 +559,7 @@ async fn is_in_use(
     Ok(has_records.map_err(|error| failed(directory, error))? || is_journaled)
 }
 
-/// Whether a segment does not begin with zeros.
+/// Returns whether any segment begins with nonzero bytes.
 async fn has_records(core: &Core, directory: &Path) -> std::io::Result<bool> {
     let disk = core.reactor().disk();
     for segment in segments(core, directory).await? {
@@ -572,7 +572,7 @@ async fn has_records(core: &Core, directory: &Path) -> std::io::Result<bool> {
     Ok(false)
 }
 
-/// Writes anew what some flipped bits have made wrong.
+/// Rewrites a `partition.metadata` that has flipped bits.
 async fn mend_metadata(
     core: &Core,
     directory: &LogDirectory,
@@ -601,15 +601,16 @@ fn is_unreadable_foreign(entry: &DirEntry, error: &std::io::Error) -> bool {
     error.kind() == ErrorKind::PermissionDenied && is_foreign_entry(&entry.name)
 }
 
-/// Whether this is word of a failed flush of an earlier start of the machine: the directory was
-/// opened all the same, so it has no meaning any more.
+/// Returns whether an entry is a failed-flush marker from an earlier boot. It is obsolete, because
+/// the directory has been opened despite it.
 fn is_old_note(entry: &DirEntry, directory: &LogDirectory) -> bool {
     let boot_id = entry.name.strip_prefix(FLUSH_FAILED_PREFIX);
-    // A topic may be called so, too; its partitions are directories.
+    // A topic may have the same prefix, but its partitions are directories.
     !entry.is_dir && boot_id.is_some_and(|boot_id| boot_id != directory.facts().boot_id)
 }
 
-/// Put aside, its topic would be made anew by the next who uses it, without the records.
+/// Startup fails, because if the directory became a stray, the next client to use the topic would
+/// recreate it without the records.
 fn is_unknown(directory: &Path, other_count: usize) -> ShardError {
     let others = match other_count {
         0 => String::new(),
@@ -624,7 +625,7 @@ fn is_unknown(directory: &Path, other_count: usize) -> ShardError {
     ))
 }
 
-/// Nobody but the operator knows which of the two is the newer one (Kafka refuses it, too).
+/// Only the operator knows which copy is newer. Kafka rejects this too.
 fn is_twice(one: &Path, other: &Path) -> ShardError {
     ShardError::Directory(format!(
         "{} and {} hold the same partition; move the outdated copy out of the log directories",

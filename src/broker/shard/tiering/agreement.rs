@@ -26,7 +26,7 @@ use super::state::{Tier, Tiering};
 use crate::shard::kernel::features::Feature;
 
 impl Leadership {
-    /// Reads the newest manifest. Fails if the store is behind the log.
+    /// Reads the newest manifest. Fails if the store lags behind the log.
     pub(super) async fn inherit(&self, listing: &Listing) -> Result<Inheritance, Failure> {
         let newest = match listing.read_newest(&self.store, &self.session.keys).await {
             Err(error) if error.is_bad_object() && self.is_purging() => None,

@@ -31,7 +31,7 @@ const MANIFEST_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How often a waiting request checks for a shutdown or the end of the leadership.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What a search in the records looks for.
+/// The record that a search looks for.
 #[derive(Clone, Copy)]
 enum Wanted {
     FirstFrom(Timestamp),

@@ -1,4 +1,4 @@
-//! What a leader deletes, keeps or distrusts. These functions have no I/O and no clock.
+//! Decides what a leader deletes, keeps or distrusts. These functions have no I/O and no clock.
 
 use std::ops::Range;
 

@@ -58,7 +58,8 @@ pub(super) struct Session {
     pub(super) leaving: Notify,
     /// A term in the store with a higher leader epoch, and when this session first saw it.
     pub(super) later_term: Cell<Option<(Term, Monotonic)>>,
-    /// The transactions that a restore cut off, for each earlier generation that has been read.
+    /// The transactions that a restore left unfinished, for each earlier generation that has been
+    /// read.
     pub(super) unfinished: RefCell<BTreeMap<u64, Rc<[AbortedTransaction]>>>,
     /// The records below this offset were durable before a renewal of the lease.
     pub(super) leased_end: Cell<Offset>,
@@ -239,7 +240,7 @@ impl Leadership {
         let (partition, local_start) = (self.replica.log().partition(), self.replica.local_start());
         let (from, to) = (manifest.end_offset(), stored.end_offset());
         if needs_quarantine {
-            // Also without segments: it tells other replicas why the store ends earlier.
+            // Also without segments: it shows other replicas why the store ends earlier.
             let has_records = !stored.segments().is_empty();
             let url = claim.quarantine(&Arc::new(stored)).await?;
             if has_records && inheritance.is_redundant {

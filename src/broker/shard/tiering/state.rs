@@ -31,7 +31,7 @@ const THROTTLE_INTERVAL: Duration = Duration::from_millis(20);
 /// Parts that are read from the disk while every copier thread is busy.
 const SPARE_PART_COUNT: usize = 2;
 
-/// What the shards of a node share: its limits and its standing.
+/// The state that the shards of a node share: its limits and its standing.
 #[derive(Clone)]
 pub(in crate::shard) struct NodeTiering {
     pub(super) copy: Throttle,

@@ -35,7 +35,7 @@ pub(super) struct Transfer {
     leadership: Leadership,
     permit: Option<SharedPermit>,
     commit_at: Monotonic,
-    /// Of the segment whose puts are being started.
+    /// The base offset of the segment whose puts are being started.
     base_offset: Offset,
     requests: Vec<Task<()>>,
     incomplete: Rc<RefCell<Option<Incomplete>>>,

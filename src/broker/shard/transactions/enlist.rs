@@ -34,8 +34,8 @@ type Key = (StrBytes, Producer, bool);
 
 type Waiters = BTreeMap<StrBytes, Vec<(PartitionIndex, OneshotSender<Option<KafkaErrorCode>>)>>;
 
-/// The enlistments of this turn of the shard. Those of one transaction share a call, because each
-/// call makes the coordinator write all of the transaction's partitions.
+/// The enlistments of this iteration of the shard. Those of one transaction share a call, because
+/// each call makes the coordinator write all of the transaction's partitions.
 #[derive(Default)]
 pub(super) struct PendingEnlistments(RefCell<BTreeMap<Key, Waiters>>);
 
@@ -73,7 +73,7 @@ impl Shard {
                 Some(KafkaErrorCode::PRODUCER_FENCED) => {
                     Err(KafkaErrorCode::INVALID_PRODUCER_EPOCH)
                 }
-                // The coordinator's metadata is behind this node's.
+                // The coordinator's metadata lags behind this node's.
                 Some(
                     KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
                     | KafkaErrorCode::OPERATION_NOT_ATTEMPTED,

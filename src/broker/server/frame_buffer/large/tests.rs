@@ -34,7 +34,7 @@ fn request(version: i16, topics: &[Vec<usize>], tag_size: usize) -> Bytes {
     encode_request_frame(version, 1, Some("client"), &request).unwrap()
 }
 
-/// Sends the frames in pieces of any size, and returns them as they are received.
+/// Sends the frames in chunks of any size, and returns them as they are received.
 fn receive(frames: &[Bytes]) -> Vec<Frame> {
     let mut stream = Bytes::from(frames.concat());
     let sim = Simulation::new(SimOptions::with_seed(stream.len() as u64));

@@ -106,7 +106,7 @@ pub(super) async fn path_free(core: &Core, topic: &TopicImage, of: TopicIdPartit
     }
 }
 
-/// On shard 0: applies a change, and tells the shards when `next_arrives` has completed.
+/// On shard 0: applies a change, and notifies the shards when `next_arrives` has completed.
 pub(in crate::shard) async fn with_successor<T>(
     core: &Core,
     change: impl Future<Output = T>,

@@ -1,4 +1,4 @@
-//! Measures a link or a disk with a fixed amount of work, which waits behind no records.
+//! Measures a link or a disk with a fixed amount of work, which does not queue with records.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -101,7 +101,7 @@ fn any_flipped_bit_is_seen_through() {
                 Some(Identity::Known(of) | Identity::Flipped(of)) if of.topic_id == EVENTS
             );
             assert!(is_seen, "{position} {bit}: {of_events:?}");
-            // What is left of a deleted topic is not in the way of the new one.
+            // The remains of a deleted topic do not block the new one.
             let of_deleted = flipped(DELETED);
             let is_seen = matches!(of_deleted, Some(Identity::Stray(DELETED)));
             assert!(is_seen, "{position} {bit}: {of_deleted:?}");

@@ -1,4 +1,4 @@
-//! Starts on a simulated disk.
+//! Tests of startup on a simulated disk.
 
 use ringlog_runtime::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
 
@@ -37,7 +37,7 @@ fn what_was_deleted_is_no_reason_to_refuse_a_start() {
             .unwrap();
     }
     sim.set_disk_capacity(MachineId::FIRST, 37 * MIB);
-    // The first flush since a crash: the next start is to know that it has failed.
+    // This is the first flush after a crash, and the next startup must know that it failed.
     sim.fail_disk(MachineId::FIRST, DiskFault::Flush, 1, |path| {
         path == Path::new("/data")
     });

@@ -1,4 +1,4 @@
-//! Why a directory was not taken over.
+//! Errors of the import of a Kafka log directory.
 
 use std::path::Path;
 
@@ -7,12 +7,12 @@ use ringlog_storage::log::{AdoptionError, LogError};
 
 use crate::shard::kernel::error::ShardError;
 
-/// Why a directory was not taken over.
+/// Why a directory was not imported.
 pub(in crate::shard) enum TakeOverError {
-    /// Something would not be carried over, or has to be done first; nothing was changed.
+    /// The import would be incomplete, or the operator must act first. Nothing was changed.
     Refused(String),
     Disk(String),
-    /// A flush: final until the machine was started anew.
+    /// A flush failed, which is final until the machine reboots.
     Flush(String),
 }
 
@@ -32,7 +32,7 @@ impl From<NotTranslatable> for TakeOverError {
 }
 
 impl TakeOverError {
-    /// Of a partition's log.
+    /// Converts the error of a partition's log.
     pub(super) fn of_log(name: &str, error: AdoptionError) -> TakeOverError {
         match error {
             AdoptionError::Unfit(what) => {
@@ -51,7 +51,7 @@ impl TakeOverError {
     }
 }
 
-/// The sentence for whoever starts the broker.
+/// Returns the error that explains a rejected import to the operator.
 pub(in crate::shard) fn refusal(path: &Path, what: &str) -> ShardError {
     ShardError::directory(
         path,

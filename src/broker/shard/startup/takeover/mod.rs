@@ -1,23 +1,23 @@
-//! Making the log directory of a Kafka that was stopped cleanly ours, once (decision 9).
+//! Imports the log directory of a cleanly stopped Kafka broker, once.
 //!
-//! `plan` reads everything and decides, without changing anything; `steps` carries it out, each
-//! step durably before the next:
+//! `plan` reads and checks everything without making changes. `steps` carries out the plan, and
+//! makes each step durable before the next:
 //!
-//! | step | whose it is then | after a crash |
+//! | step | owner afterwards | after a crash |
 //! |---|---|---|
-//! | checkpoints: our `ringlog-checkpoint` beside each log's segments | Kafka's | begins anew |
-//! | metadata: our log of it, complete, inside of Kafka's | Kafka's | begins anew |
-//! | commit: `meta.properties` is renamed to `meta.properties.kafka` | ours | goes on |
-//! | aside: `__cluster_metadata-0` is renamed to `__cluster_metadata-0.kafka` | ours | goes on |
-//! | in place: our log of the metadata is renamed to `__cluster_metadata-0` | ours | goes on |
-//! | format: `meta.properties` with `ringlog.format` is written | ours | starts as ever |
+//! | checkpoints: a `ringlog-checkpoint` is added to each log | Kafka | restarts |
+//! | metadata: Ringlog's complete log is built inside Kafka's | Kafka | restarts |
+//! | commit: `meta.properties` is renamed to `meta.properties.kafka` | Ringlog | resumes |
+//! | retire: `__cluster_metadata-0` becomes `__cluster_metadata-0.kafka` | Ringlog | resumes |
+//! | install: Ringlog's metadata log is renamed to `__cluster_metadata-0` | Ringlog | resumes |
+//! | format: `meta.properties` with `ringlog.format` is written | Ringlog | normal start |
 //!
 //! # Non-obvious
 //!
-//! - Up to the commit Kafka starts as if nothing had been: it passes over files and directories of
-//!   these names. From there on it does not start, as it has no `meta.properties`.
-//! - Whatever an attempt that ended before the commit has left is made anew: Kafka may have run in
-//!   the meantime.
+//! - Until the commit, Kafka still starts normally, because it ignores the added files and
+//!   directories. After the commit it does not start, because `meta.properties` is missing.
+//! - The files of an attempt that ended before the commit are recreated, because Kafka may have run
+//!   in the meantime.
 
 mod error;
 mod plan;

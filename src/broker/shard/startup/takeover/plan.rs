@@ -1,5 +1,5 @@
-//! Whether a directory of Kafka's can be taken over completely, and what that takes. Reads, and
-//! changes nothing.
+//! Decides whether a Kafka directory can be imported completely, and plans the import. It changes
+//! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -25,24 +25,25 @@ const LOG_STARTS: &str = "log-start-offset-checkpoint";
 /// `<end offset>-<epoch>.checkpoint`: a snapshot of Kafka's metadata.
 const SNAPSHOT_EXTENSION: &str = ".checkpoint";
 
-/// Who voted for whom, in Kafka's metadata.
+/// The file in Kafka's metadata log that holds the quorum's election state.
 const QUORUM_STATE: &str = "quorum-state";
 
-/// What the name of a deleted partition's directory ends with.
+/// The suffix of a deleted partition's directory.
 const DELETED_SUFFIX: &str = "-delete";
 
-/// Small text files: a checkpoint has a line for each partition.
+/// The size limit of text files, such as a checkpoint with one line per partition.
 const TEXT_SIZE_MAX: usize = 64 << 20;
 
-/// One read of Kafka's metadata; a batch of it is at most 8 MiB (`MAX_BATCH_SIZE_BYTES`).
+/// The size of one read of Kafka's metadata, whose batches are at most 8 MiB
+/// (`MAX_BATCH_SIZE_BYTES`).
 const READ_SIZE: usize = 16 << 20;
 
-/// Records of one batch of our metadata log, but for the partitions of one topic.
+/// The most records in one batch of Ringlog's metadata log. A topic's partitions may exceed it.
 const GROUP_SIZE_MAX: usize = 1000;
 
-/// What will be done.
+/// The changes that an import makes.
 pub(super) struct Plan {
-    /// The records of our metadata log, a batch each.
+    /// The records of Ringlog's metadata log, grouped by batch.
     pub(super) groups: Vec<Vec<AnyRecord>>,
     /// The partitions' directories, and the checkpoints that they get.
     pub(super) logs: Vec<(PathBuf, RecoveryCheckpoint)>,
@@ -53,7 +54,7 @@ fn refuse<T>(what: impl Into<String>) -> Result<T, TakeOverError> {
     Err(TakeOverError::Refused(what.into()))
 }
 
-/// Looks through the whole directory.
+/// Scans the whole directory and plans its import.
 pub(super) async fn make(
     reactor: &Reactor,
     config: &BrokerConfig,
@@ -122,7 +123,7 @@ fn check_identity(config: &BrokerConfig, of: &MetaProperties) -> Result<(), Take
     }
 }
 
-/// What a Kafka that was stopped cleanly has, and what it has not.
+/// Checks that the entries are those of a cleanly stopped Kafka broker.
 fn check_entries(entries: &[DirEntry]) -> Result<(), TakeOverError> {
     let has = |name: &str| entries.iter().any(|entry| entry.name == name);
     if !has(CLEAN_SHUTDOWN_MARKER) {
@@ -147,8 +148,9 @@ fn check_entries(entries: &[DirEntry]) -> Result<(), TakeOverError> {
     Ok(())
 }
 
-/// Once it is ours, a partition on another file system is offline: flushes would not reach it. And
-/// where a disk is mounted the metadata could not be renamed.
+/// Rejects subdirectories on another file system. Such a partition would be offline after the
+/// import, because flushes would not reach it, and a metadata log that is a mount point cannot be
+/// renamed.
 async fn check_places(disk: &Disk, path: &Path, entries: &[DirEntry]) -> Result<(), TakeOverError> {
     let device_of = async |place: &Path| {
         let space = disk.space(place).await;
@@ -160,7 +162,7 @@ async fn check_places(disk: &Disk, path: &Path, entries: &[DirEntry]) -> Result<
         if is_foreign_entry(name) {
             continue;
         }
-        // A link counts as no directory here, and no partition may be one.
+        // A symbolic link does not count as a directory here, and a partition must not be one.
         if (*is_dir || name == METADATA_LOG) && device_of(&path.join(name)).await? != own {
             return refuse(format!(
                 "{name} is on another file system; move it into the log directory itself"
@@ -204,7 +206,7 @@ fn partitions(
     })
 }
 
-/// A topic's settings are all known here, and have values that are supported.
+/// Checks that all topic settings are known and have supported values.
 fn check_configs(config: &BrokerConfig, image: &MetadataImage) -> Result<(), TakeOverError> {
     for topic in image.topics() {
         let Some(values) = image.config(&ConfigResource::topic(topic.name.clone())) else {
@@ -300,7 +302,7 @@ async fn list(disk: &Disk, path: &Path) -> Result<Vec<DirEntry>, TakeOverError> 
     entries.map_err(|error| TakeOverError::io(path, error))
 }
 
-/// Kafka's metadata: the newest snapshot, and what the log has behind it.
+/// Reads Kafka's metadata: the newest snapshot, and the log after it.
 async fn read_kraft(disk: &Disk, path: &Path) -> Result<KraftImage, TakeOverError> {
     let entries = list(disk, path).await?;
     let mut kraft = KraftImage::default();
@@ -334,7 +336,7 @@ async fn read_kraft(disk: &Disk, path: &Path) -> Result<KraftImage, TakeOverErro
     Ok(kraft)
 }
 
-/// Hands all batches of a file to `take`, which says how many bytes they have.
+/// Passes all batches of a file to `take`, which returns the bytes that it has consumed.
 async fn replay(
     disk: &Disk,
     path: &Path,
@@ -360,7 +362,7 @@ async fn replay(
     Ok(())
 }
 
-/// Batches for our log: a topic and its partitions are in one.
+/// Groups records into batches for Ringlog's log. A topic and its partitions share a batch.
 fn grouped(records: Vec<AnyRecord>) -> Vec<Vec<AnyRecord>> {
     let mut groups: Vec<Vec<AnyRecord>> = Vec::new();
     for record in records {

@@ -1,4 +1,4 @@
-//! What changes the directory, in this order. Each step is durable before the next one begins.
+//! The steps that change the directory, in order. Each is durable before the next begins.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -13,19 +13,19 @@ use super::plan::{META_PROPERTIES, Plan, read_identity};
 use crate::shard::kernel::error::ShardError;
 use crate::shard::single_node::metadata_log::MetadataLog;
 
-/// What Kafka's `meta.properties` is called once the directory is not Kafka's any more.
+/// The name of Kafka's `meta.properties` after the commit.
 pub(in crate::shard) const KAFKAS_META_PROPERTIES: &str = "meta.properties.kafka";
 
-/// Of the metadata log, Kafka's as ours.
+/// The directory name of the metadata log, in both Kafka and Ringlog.
 pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
 
-/// What Kafka's metadata log is called afterwards.
+/// The name of Kafka's metadata log after the import.
 pub(super) const KAFKAS_METADATA_LOG: &str = "__cluster_metadata-0.kafka";
 
-/// Where ours is made, inside of Kafka's: a log directory with nothing else in it.
+/// A temporary log directory inside Kafka's metadata log, in which Ringlog's is built.
 pub(super) const ASIDE: &str = "ringlog";
 
-/// Kafka's metadata log has nothing by which [`finish`] would take it for ours.
+/// Checks that [`finish`] cannot mistake Kafka's metadata log for Ringlog's.
 pub(super) async fn check_place(reactor: &Reactor, path: &Path) -> Result<(), TakeOverError> {
     let place = path.join(METADATA_LOG);
     match exists(&reactor.disk(), &place.join(CHECKPOINT_FILE)).await? {
@@ -37,7 +37,7 @@ pub(super) async fn check_place(reactor: &Reactor, path: &Path) -> Result<(), Ta
     }
 }
 
-/// Everything that leaves the directory Kafka's.
+/// Performs the steps before the commit, after which Kafka can still use the directory.
 pub(super) async fn prepare(
     reactor: &Reactor,
     path: &Path,
@@ -62,7 +62,7 @@ pub(super) async fn prepare(
     sync(&disk, directory.path()).await
 }
 
-/// Our log of the metadata.
+/// Writes Ringlog's metadata log.
 async fn write_metadata(
     reactor: &Reactor,
     directory: &LogDirectory,
@@ -75,7 +75,7 @@ async fn write_metadata(
     Ok(())
 }
 
-/// From here on Kafka does not start on this directory any more, and we do.
+/// Commits the import. From now on Ringlog starts on this directory, and Kafka does not.
 pub(super) async fn commit(reactor: &Reactor, path: &Path) -> Result<(), TakeOverError> {
     let disk = reactor.disk();
     let (from, to) = (
@@ -86,12 +86,12 @@ pub(super) async fn commit(reactor: &Reactor, path: &Path) -> Result<(), TakeOve
     sync(&disk, path).await
 }
 
-/// What is left to do after the commit, wherever an earlier start has come to.
+/// Performs the steps after the commit, resuming wherever an earlier startup ended.
 pub(super) async fn finish(reactor: &Reactor, path: &Path) -> Result<(), TakeOverError> {
     let disk = reactor.disk();
     let (place, kafkas) = (path.join(METADATA_LOG), path.join(KAFKAS_METADATA_LOG));
     let aside = kafkas.join(ASIDE);
-    // It is durable now at the latest, also if the start that did it died before.
+    // Make the commit durable, in case the process that made it crashed before its sync.
     sync(&disk, path).await?;
     if exists(&disk, &place).await? && !exists(&disk, &place.join(CHECKPOINT_FILE)).await? {
         match disk.rename(&place, &kafkas).await {

@@ -1,4 +1,4 @@
-//! The steps in their order.
+//! Runs the steps of an import in order.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use ringlog_settings::config::BrokerConfig;
 use super::plan::{self, Plan};
 use super::{TakeOverError, steps, trust};
 
-/// Takes over the directory, which the caller has locked.
+/// Imports the directory, which the caller has locked.
 pub(in crate::shard) async fn take_over(
     reactor: &Reactor,
     config: &BrokerConfig,
@@ -34,7 +34,7 @@ async fn carry_out(reactor: &Reactor, path: &Path, plan: &Plan) -> Result<(), Ta
     steps::finish(reactor, path).await
 }
 
-/// Ends what an earlier start has begun.
+/// Completes an import that an earlier startup has begun.
 pub(in crate::shard) async fn finish(reactor: &Reactor, path: &Path) -> Result<(), TakeOverError> {
     trust::check(reactor, path).await?;
     let directory = path.display();

@@ -1,5 +1,5 @@
-//! A flush that has failed is final here, too (rule 10 of durability): until the machine was
-//! started anew, nobody knows what the disk has, and another attempt would believe it.
+//! A failed flush is final during an import too (durability rule 10). The disk's contents are
+//! unknown until the machine reboots, and another attempt would trust what it reads.
 
 use std::path::Path;
 
@@ -9,8 +9,8 @@ use ringlog_storage::log::{check_failed_flush, note_failed_flush};
 use super::TakeOverError;
 use super::steps::{ASIDE, KAFKAS_METADATA_LOG, METADATA_LOG};
 
-/// An attempt before this one has left no note: for the directory, or for the metadata log that it
-/// made inside of Kafka's.
+/// Checks that no earlier attempt has left a failed-flush marker, in the directory or in the
+/// metadata log that it built inside Kafka's.
 pub(super) async fn check(reactor: &Reactor, path: &Path) -> Result<(), TakeOverError> {
     let disk = reactor.disk();
     let facts = disk.facts(path).await;
@@ -25,7 +25,7 @@ pub(super) async fn check(reactor: &Reactor, path: &Path) -> Result<(), TakeOver
     Ok(())
 }
 
-/// Leaves a note if a flush has failed.
+/// Writes a marker if a flush has failed.
 pub(super) async fn note(reactor: &Reactor, path: &Path, outcome: &Result<(), TakeOverError>) {
     let Err(TakeOverError::Flush(_)) = outcome else {
         return;

@@ -27,7 +27,7 @@ fn batches(pieces: &[Bytes], source: ReadSource) -> ReadBatches {
     }
 }
 
-/// A batch of 1,000 bytes, in pieces that no part ends with, sent in parts of every size.
+/// Sends a batch of 1,000 bytes in parts of every size. It is stored in buffers of unrelated sizes.
 #[test]
 fn the_parts_of_a_batch_are_the_batch() {
     let whole: Vec<u8> = (0..1000_u32).map(|index| index as u8).collect();
