@@ -1,4 +1,4 @@
-//! What the broker reads, typed and checked as a whole.
+//! The broker's typed configuration, validated as a whole.
 
 pub(super) mod connection_rate;
 pub(super) mod cordon;
@@ -36,23 +36,23 @@ use super::{ScramUser, cluster, security, tiering};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MetricsListener {
     pub address: HostPort,
-    /// It was asked for: a broker that cannot have it does not start. The default is had when it
-    /// can be, so that several brokers on a machine start without a word about it.
+    /// The listener was configured explicitly, so startup fails if it cannot be bound. The default
+    /// is bound only if it is free, so that several brokers can start on one machine.
     pub is_required: bool,
 }
 
-/// The broker's settings. Plain data: made once at start, each shard gets a copy.
+/// The broker's settings. They are plain data, built once at startup and copied to each shard.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
     pub node_id: NodeId,
-    /// What `meta.properties` must agree with, if set.
+    /// If set, `meta.properties` must have this cluster ID.
     pub cluster_id: Option<String>,
     /// The listeners for clients; names and ports differ. Empty only on a controller-only node.
     pub listeners: Vec<Listener>,
     /// The same names as `listeners`, not necessarily all. A host that is empty stands for the
     /// machine's host name, port 0 for the port that the listener of that name was bound to.
     pub advertised_listeners: Vec<Listener>,
-    /// Where the broker's own pages are; `None`: nowhere.
+    /// The address of the broker's monitoring pages; `None` disables them.
     pub metrics_listener: Option<MetricsListener>,
     /// At least one.
     pub log_dirs: Vec<PathBuf>,
@@ -66,7 +66,7 @@ pub struct BrokerConfig {
     pub socket_request_max_bytes: usize,
     /// `None`: idle connections stay open.
     pub connections_max_idle: Option<Duration>,
-    /// Host names or addresses with limits of their own.
+    /// Host names or addresses that have their own connection limit.
     pub max_connections_per_ip_overrides: Vec<(String, usize)>,
     /// `None`: the kernel adapts it.
     pub socket_send_buffer_bytes: Option<usize>,
@@ -80,27 +80,27 @@ pub struct BrokerConfig {
 
     pub producer_id_expiration_check_interval: Duration,
     pub log_unflushed_bytes_max: u64,
-    /// No segment gets larger, whatever a topic's `segment.bytes` says, which is at least 1 MiB. No
-    /// key: it is for simulations, whose logs never have that much.
+    /// The largest segment size, overriding a topic's `segment.bytes`, which is at least 1 MiB. It
+    /// has no key, and exists for simulations, whose logs never grow that large.
     pub log_segment_size_limit: u64,
     pub log_retention_check_interval: Duration,
-    /// Of the whole broker; `None`: sealed segments are not read again.
+    /// The rate for the whole broker; `None` disables the verification of sealed segments.
     pub log_verify_bytes_per_second: Option<u64>,
     pub log_verify_interval: Duration,
     /// How long the directories of deleted partitions stay on disk.
     pub log_segment_delete_delay: Duration,
 
-    /// `None`: as many as the machine lets us use.
+    /// `None`: one for each usable CPU.
     pub shards: Option<usize>,
     pub shard_request_memory_bytes: usize,
     pub shard_response_memory_bytes: usize,
     pub shard_tail_cache_bytes: usize,
-    /// `None`: as the machine's cores say.
+    /// `None`: chosen automatically.
     pub shard_spin_before_park: Option<Duration>,
 
-    /// What a topic without overrides gets.
+    /// The settings of a topic without overrides.
     pub topic_defaults: TopicConfig,
-    /// What the above was made from: for DescribeConfigs and [`TopicConfig::resolve`].
+    /// The source of the other fields, for DescribeConfigs and [`TopicConfig::resolve`].
     pub settings: Settings,
 }
 
@@ -216,14 +216,14 @@ impl BrokerConfig {
     }
 }
 
-/// A number in the field's type; the table keeps it in range.
+/// Returns a number in the field's type. The table keeps it in range.
 fn int<T: TryFrom<i64>>(settings: &Settings, name: &str) -> T {
     let value = settings.number(name);
     T::try_from(value)
         .unwrap_or_else(|_| panic!("the table lets {name} be {value}, which its field cannot hold"))
 }
 
-/// A number where one that is not positive means "not set".
+/// Returns a number, or `None` if it is not positive, which means "not set".
 fn positive(settings: &Settings, name: &str) -> Option<usize> {
     let value = usize::try_from(settings.number(name)).ok();
     value.filter(|&value| value > 0)
@@ -346,7 +346,7 @@ fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>, ConfigErrors> {
         Some(dirs) => ("log.dirs", dirs, "`log.dir`"),
         None => ("log.dir", settings.list("log.dir"), "the default"),
     };
-    // Records would go where nobody looks for them.
+    // Records would otherwise go to a directory that the operator did not choose.
     if dirs.is_empty() {
         let advice = format!("add one, or remove the key to use {other}");
         return Err(settings.mistake(name, "the value names no directory".to_owned(), &advice));

@@ -10,7 +10,7 @@ use super::{ConfigSource, Described, DescribedSynonym, Key, Kind, Overrides};
 
 pub const INTERVAL_MS_DEFAULT: u32 = 300_000;
 
-/// Of a subscription's name and of each value.
+/// The size limit of a subscription's name and of each value.
 pub const TEXT_SIZE_MAX: usize = 4096;
 const COMPILED_SIZE_MAX: usize = 64 << 10;
 

@@ -1,11 +1,11 @@
-//! Settings as DescribeConfigs shows them: value, source, and what else the key could have been.
+//! Settings as DescribeConfigs shows them, with their value, source and synonyms.
 //!
 //! # Non-obvious
-//! - A topic key's synonyms are its own override and those of the broker keys that it takes its
-//!   default from. A default stands in the list only under the name of the first of these, as in
-//!   Kafka: `segment.ms` has `log.roll.hours` there when that is set, and nothing when it is not.
-//! - Kafka says "default" of a topic key whose value is from the file under the name of a later
-//!   synonym (`log.roll.hours`); here it is said to be from the file.
+//! - A topic key's synonyms are its own override and the values of the broker keys that supply its
+//!   default. As in Kafka, a default is listed only under the first of those keys: `segment.ms`
+//!   lists `log.roll.hours` if that is set, and nothing otherwise.
+//! - If a topic key's value comes from the file under a later synonym (`log.roll.hours`), Kafka
+//!   reports its source as the default. Ringlog reports the file.
 //! - Free text from a config provider is described by its reference, because it may be a secret.
 //!   Numbers, booleans and enumerated values are described as they are, because clients parse them.
 
@@ -41,7 +41,7 @@ impl ConfigSource {
         ConfigSource::Default,
     ];
 
-    /// The source of a number on the wire; `None` for one that there is not here.
+    /// Returns the source for a wire code, or `None` if this enum lacks it.
     pub fn from_number(number: i8) -> Option<ConfigSource> {
         let mut all = ConfigSource::ALL.into_iter();
         all.find(|source| *source as i8 == number)
@@ -66,11 +66,11 @@ pub struct Described {
     /// As it would be written in the file. `None`: not set, or a password.
     pub value: Option<String>,
     pub source: ConfigSource,
-    /// All that was set, the one that counts first.
+    /// All values that are set, in order of precedence.
     pub synonyms: Vec<DescribedSynonym>,
 }
 
-/// What was set under a name, somewhere.
+/// The value that one source gives to one key name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedSynonym {
     pub name: &'static str,
@@ -79,7 +79,7 @@ pub struct DescribedSynonym {
 }
 
 impl Source {
-    /// The same, as clients are told.
+    /// Returns the source as DescribeConfigs reports it.
     pub fn described(&self) -> ConfigSource {
         match self {
             Source::Default => ConfigSource::Default,
@@ -103,7 +103,7 @@ impl Key {
     }
 }
 
-/// What a topic without overrides has: made once, then used for many topics.
+/// The description of a topic without overrides. It is built once and reused for many topics.
 #[derive(Clone, Debug)]
 pub struct TopicDescription {
     broker: Settings,
@@ -111,8 +111,8 @@ pub struct TopicDescription {
 }
 
 impl TopicDescription {
-    /// A topic's keys, by name. Overrides that are not valid do not count, as for the topic itself
-    /// ([`TopicConfig::resolve_stored`](super::TopicConfig::resolve_stored)).
+    /// Describes a topic's keys, sorted by name. Invalid overrides are ignored, as the topic
+    /// ignores them ([`TopicConfig::resolve_stored`](super::TopicConfig::resolve_stored)).
     pub fn with(&self, overrides: &Overrides) -> Vec<Described> {
         let mut described = self.defaults.clone();
         // No topic key of Kafka's is ever null, so clients may not expect that.
@@ -140,7 +140,7 @@ impl TopicDescription {
 }
 
 impl DynamicBrokerConfig {
-    /// What topics have by default now.
+    /// Describes the current topic defaults.
     pub fn describe_topics(&self) -> TopicDescription {
         let settings = TopicSettings::values(self.settings(), &Overrides::new());
         let settings = settings.expect("a topic without overrides has no wrong ones");
@@ -157,7 +157,7 @@ impl DynamicBrokerConfig {
         }
     }
 
-    /// This broker's keys, by name.
+    /// Describes this broker's keys, sorted by name.
     pub fn describe_broker(&self) -> Vec<Described> {
         let settings = self.settings().iter().map(|setting| {
             let name = setting.key.name;
@@ -257,7 +257,7 @@ impl DynamicBrokerConfig {
         all
     }
 
-    /// What is set for all brokers, by name.
+    /// Describes the cluster-wide overrides, sorted by name.
     pub fn describe_cluster(&self) -> Vec<Described> {
         let (all, _) = self.with(self.cluster.clone(), Default::default());
         let is_set = |setting: &&Setting| setting.source == Source::DynamicDefaultBroker;
@@ -269,7 +269,7 @@ impl DynamicBrokerConfig {
         set.collect()
     }
 
-    /// What the broker keys of a topic key are set to.
+    /// Returns the values of the broker keys that supply a topic key's default.
     fn synonyms(&self, names: impl Iterator<Item = &'static str> + Clone) -> Vec<DescribedSynonym> {
         let synonyms = self.all_synonyms(names.clone());
         let first = synonyms.first();
@@ -282,7 +282,7 @@ impl DynamicBrokerConfig {
         }
     }
 
-    /// What these broker keys are set to: by level, in the order of the names in each.
+    /// Returns the values of these broker keys, ordered by level and then as in `names`.
     fn all_synonyms(
         &self,
         names: impl Iterator<Item = &'static str> + Clone,
@@ -341,8 +341,8 @@ fn shown(key: &Key, value: Option<&Value>) -> Option<String> {
     value.map(Value::to_string)
 }
 
-/// The broker keys that say the same as this one in other units, it included, the one that counts
-/// first (`log.roll.ms`, `log.roll.hours`).
+/// Returns this broker key and its equivalents in other units, in order of precedence
+/// (`log.roll.ms`, `log.roll.hours`).
 fn names_beside(name: &'static str) -> impl Iterator<Item = &'static str> + Clone {
     let mut groups = table::keys().filter_map(|key| match key.scope {
         Scope::Topic(names) => Some(names),

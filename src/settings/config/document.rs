@@ -214,7 +214,7 @@ fn add_key(text: &mut String, key: &Key) {
     );
 }
 
-/// The default, and where a topic's comes from.
+/// Describes a key's default, and for a topic key the broker keys that supply it.
 fn default(key: &Key) -> String {
     let own = match key.default {
         None => "not set".to_owned(),
@@ -233,7 +233,7 @@ fn default(key: &Key) -> String {
     }
 }
 
-/// What of the key is not built.
+/// Describes the parts of a key that are not supported.
 fn limits(key: &Key) -> String {
     match key.support {
         Support::Full => String::new(),

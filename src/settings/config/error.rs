@@ -1,4 +1,4 @@
-//! What is wrong with a configuration, in one sentence that says where, what, and what to do.
+//! Configuration errors. Each message states the location, the problem and the remedy.
 
 use std::fmt;
 
@@ -10,12 +10,12 @@ pub enum Place {
     File { name: String, line: usize },
     /// `-o key=value` on the command line.
     Override,
-    /// Nowhere in particular: it follows from several settings or from a default.
+    /// No single location: the error results from several settings or from a default.
     Whole,
 }
 
 impl Place {
-    /// The place of the environment variable `name`.
+    /// Returns the location of the environment variable `name`.
     pub(super) fn variable(name: &str) -> Place {
         let name = format!("environment variable {}", printable(name));
         Place::File { name, line: 0 }
@@ -37,7 +37,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// One mistake.
+/// One configuration error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("{place}: {reason}")]
@@ -58,7 +58,7 @@ pub enum ConfigError {
     },
 }
 
-/// All mistakes of a configuration, one a line; never empty.
+/// All errors of a configuration, displayed one per line. Never empty.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigErrors(pub Vec<ConfigError>);
 
@@ -82,8 +82,8 @@ impl From<ConfigError> for ConfigErrors {
     }
 }
 
-/// Why a topic's settings are refused: the message of an `INVALID_CONFIG` (40) answer, worded as
-/// Kafka words it.
+/// Why a topic's settings are rejected. It is the message of an `INVALID_CONFIG` (40) response, in
+/// Kafka's wording.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidTopicConfig {
     #[error("Unknown topic config name: {}", shortened(name))]
@@ -99,7 +99,7 @@ pub enum InvalidTopicConfig {
         value: String,
         reason: String,
     },
-    /// Two keys that do not go together.
+    /// Two keys have conflicting values.
     #[error("conflict topic config setting {low} ({low_value}) > {high} ({high_value})")]
     Conflict {
         low: &'static str,
@@ -109,14 +109,13 @@ pub enum InvalidTopicConfig {
     },
 }
 
-/// Why a change of a running broker's settings is refused, worded as Kafka words it
-/// (`DynamicBrokerConfig`).
+/// Why a dynamic change of broker settings is rejected, in Kafka's wording (`DynamicBrokerConfig`).
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidBrokerConfig {
-    /// Kafka keeps such names, for its plugins; here nothing could ever read them.
+    /// Kafka keeps unknown names for its plugins, but nothing in Ringlog could read them.
     #[error("Unknown config name: {}; {advice}", shortened(name))]
     UnknownName { name: String, advice: String },
-    /// The names of all of them.
+    /// Lists all keys that cannot be changed at runtime.
     #[error("Cannot update these configs dynamically: Set({})", shortened(names))]
     NotDynamic { names: String },
     #[error(
@@ -130,11 +129,11 @@ pub enum InvalidBrokerConfig {
     },
 }
 
-/// Characters of what a client wrote that a message repeats.
+/// The most characters of a client's input that a message quotes.
 const SHOWN_CHARACTERS_MAX: usize = 1000;
 
-/// A client's own text in a message to it: a message must fit a string of the protocol's older
-/// versions, and nobody reads that much.
+/// Shortens a client's text for a message, which must stay readable and fit into a string of the
+/// older protocol versions.
 fn shortened(text: &str) -> std::borrow::Cow<'_, str> {
     match text.char_indices().nth(SHOWN_CHARACTERS_MAX) {
         None => text.into(),

@@ -3,14 +3,14 @@
 
 use super::security::per_listener;
 
-/// What happens with a key of Kafka's that is not in the table.
+/// How a Kafka key that is not in the table is treated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rest {
     /// Ringlog has nothing that the key could tune.
     NotNeeded,
     /// The feature is not built.
     NotBuilt,
-    /// Ignoring it would take a protection away that the user counts on.
+    /// Ignoring the key would remove a protection that the user relies on.
     Refused,
 }
 

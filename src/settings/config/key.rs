@@ -1,4 +1,4 @@
-//! What the table says of one key.
+//! The definition of one key in the table.
 
 use std::fmt;
 
@@ -12,10 +12,10 @@ pub enum Kind {
     Double,
     String,
     List,
-    /// A list that Kafka's table calls a STRING: clients are told so, and nothing can be appended.
-    /// What is empty between its commas does not count (Kafka's `Csv.parseCsvList`).
+    /// A list that Kafka declares as a STRING. Clients see that type, and cannot append to it.
+    /// Empty elements are ignored (Kafka's `Csv.parseCsvList`).
     StringList,
-    /// Text that is never shown again.
+    /// Text that is never displayed.
     Password,
 }
 
@@ -58,7 +58,7 @@ pub enum Valid {
 pub struct Synonym {
     /// The broker key.
     pub name: &'static str,
-    /// What a number is multiplied with to get the topic key's unit (hours to ms: 3,600,000).
+    /// The multiplier that converts to the topic key's unit (hours to ms: 3,600,000).
     pub factor: i64,
 }
 
@@ -66,19 +66,19 @@ pub struct Synonym {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {
     Broker,
-    /// By topic, with the broker keys that give the default, the first one that is set wins. With
-    /// none set, or no synonyms at all, the key's own default holds.
+    /// Per topic. The first of these broker keys that is set supplies the default. If none is, the
+    /// key's own default applies.
     Topic(&'static [Synonym]),
 }
 
-/// How much of the key is built.
+/// How much of the key is implemented.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Support {
     /// The broker acts on every valid value.
     Full,
     /// Validated, stored and described, but without effect. The text is a clause that says why.
     Stored(&'static str),
-    /// Only these of the valid values work; the text says why the others are refused.
+    /// Only these valid values are supported; the text explains why the others are rejected.
     Only(&'static [&'static str], &'static str),
 }
 
@@ -164,7 +164,7 @@ impl Key {
         self
     }
 
-    /// Whether the file or the topic may call this key `name`.
+    /// Returns whether `name` is the key's name or one of its aliases.
     pub fn answers_to(&self, name: &str) -> bool {
         self.name == name || self.aliases.contains(&name)
     }
@@ -175,7 +175,7 @@ impl Key {
         is_text && self.valid == Valid::Any
     }
 
-    /// What may be written, in words: `INT of at least 1048576 (default 1073741824)`.
+    /// Describes the valid values, as in `INT of at least 1048576 (default 1073741824)`.
     pub fn expected(&self) -> String {
         match self.default {
             Some(default) => format!("{} {} (default {default})", self.kind.name(), self.valid),

@@ -16,7 +16,7 @@ use std::str::Chars;
 pub struct Property {
     pub key: String,
     pub value: String,
-    /// Of the key, from 1.
+    /// The line of the key, counted from 1.
     pub line: usize,
 }
 
@@ -24,7 +24,7 @@ pub struct Property {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct SyntaxError {
-    /// From 1.
+    /// Counted from 1.
     pub line: usize,
     pub reason: &'static str,
 }
@@ -125,8 +125,8 @@ fn skip_blank(chars: &mut Peekable<Chars<'_>>) {
     while chars.next_if(|&c| is_blank(c)).is_some() {}
 }
 
-/// The character that stands behind a backslash. A continuation has been joined already, so there
-/// always is one.
+/// Decodes the escape after a backslash. Continuation lines are already joined, so a character
+/// always follows.
 fn escape(chars: &mut Peekable<Chars<'_>>) -> Result<char, &'static str> {
     Ok(match chars.next() {
         Some('t') => '\t',

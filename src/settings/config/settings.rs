@@ -20,9 +20,9 @@ pub enum Source {
     Default,
     /// The broker's file or command line (for a topic key: of one of its synonyms).
     Broker(Place),
-    /// Set for all brokers while they ran (for a topic key: one of its synonyms).
+    /// A dynamic setting for all brokers (for a topic key: of one of its synonyms).
     DynamicDefaultBroker,
-    /// Set for this broker while it ran (for a topic key: one of its synonyms).
+    /// A dynamic setting for this broker (for a topic key: of one of its synonyms).
     DynamicBroker,
     /// The topic's own overrides.
     Topic,
@@ -129,7 +129,8 @@ impl Settings {
     }
 
     /// # Panics
-    /// The table has no such key, or it is of another type: a programmer's error, here and below.
+    /// Returns a BOOLEAN value. Like the other getters, it panics if the key is not in the table or
+    /// has another type.
     pub fn boolean(&self, name: &str) -> bool {
         match self.value(name) {
             Some(Value::Boolean(value)) => *value,

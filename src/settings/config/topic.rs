@@ -1,4 +1,4 @@
-//! What a topic's partitions do, from the topic's overrides and the broker's defaults.
+//! A topic's settings, resolved from its overrides and the broker's defaults.
 
 pub(super) mod compaction;
 
@@ -21,13 +21,13 @@ const BATCH_SIZE_MAX: u32 = 1 << 30;
 /// When a record may be acknowledged; a property of the topic, whatever the producer asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AckClass {
-    /// Class P: acks=all waits for the device flush.
+    /// acks=all waits for the device flush.
     PowerSafe,
-    /// Class K: acks=all waits for the completed write.
+    /// acks=all waits for the completed write.
     KillSafe,
 }
 
-/// Whose clock a record's timestamp is (`message.timestamp.type`).
+/// The source of a record's timestamp (`message.timestamp.type`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimestampType {
     CreateTime,
@@ -105,7 +105,7 @@ impl TopicSettings {
 
     /// A topic's settings from the broker's and the topic's overrides (name to text).
     ///
-    /// The error is the message of an `INVALID_CONFIG` answer.
+    /// The error is the message of an `INVALID_CONFIG` response.
     pub fn resolve(
         broker: &Settings,
         overrides: &BTreeMap<String, String>,
@@ -128,9 +128,9 @@ impl TopicSettings {
         Ok(config)
     }
 
-    /// The settings of a topic that is there already. Its overrides were checked when they were
-    /// set; those that are not valid any more, since the broker's limits have changed, do not
-    /// count, and are returned by name with the reason.
+    /// Resolves the settings of an existing topic, whose overrides were validated when they were
+    /// set. Those that changed broker limits have since made invalid are ignored, and returned by
+    /// name with the reason.
     pub fn resolve_stored(
         broker: &Settings,
         overrides: &BTreeMap<String, String>,
@@ -267,7 +267,7 @@ fn check_lags(settings: &Settings) -> Result<(), InvalidTopicConfig> {
 }
 
 impl InvalidTopicConfig {
-    /// The keys that it is about.
+    /// Returns the keys that the error concerns.
     fn names(&self) -> impl Iterator<Item = &str> {
         let (name, other) = match self {
             InvalidTopicConfig::UnknownName { name }

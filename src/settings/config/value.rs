@@ -1,13 +1,13 @@
 //! Values: parsed by a key's type and checked against its valid values.
 //!
-//! The reasons of a refusal are worded as Kafka's `ConfigDef` words them: clients show them.
+//! Rejections use the wording of Kafka's `ConfigDef`, because clients display them.
 
 use std::fmt;
 
 use super::key::{Key, Kind, Support, Valid};
 
-/// Bytes of the text of a value, at most: what a string of the protocol's older versions can hold,
-/// so that every client can be told.
+/// The longest text of a value, in bytes. It fits into a string of the older protocol versions, so
+/// every client can receive it.
 pub const VALUE_SIZE_MAX: usize = i16::MAX as usize;
 
 /// The keys whose words Kafka compares without regard to case.
@@ -33,7 +33,7 @@ impl Secret {
         Secret(text)
     }
 
-    /// The text itself, for the one place that needs it.
+    /// Returns the secret text, for the code that must use it.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -61,7 +61,7 @@ impl fmt::Display for Value {
 }
 
 impl Value {
-    /// Parses and checks the text of a value for `key`; white space around it does not count.
+    /// Parses and validates the text of a value for `key`, ignoring surrounding whitespace.
     ///
     /// The error is the reason alone (`Value must be at least 1048576`).
     pub fn parse(key: &Key, text: &str) -> Result<Value, String> {
@@ -170,7 +170,7 @@ fn check(key: &Key, value: &Value) -> Result<(), String> {
     }
 }
 
-/// As Kafka's `ThrottledReplicaListValidator` has it.
+/// Validates a list like Kafka's `ThrottledReplicaListValidator`.
 fn is_replica_list(items: &[String]) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     let is_replica = |item: &String| {

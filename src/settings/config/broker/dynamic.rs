@@ -1,7 +1,7 @@
 //! Broker settings that change while the broker runs (KIP-226; Kafka's `DynamicBrokerConfig`).
 //!
-//! A key counts as set for this broker, else as set for all brokers, else as in the file. What was
-//! set is kept as text beside the metadata; here it becomes [`Settings`].
+//! A value set for this broker overrides one set for all brokers, which overrides the file. The
+//! overrides are stored as text with the metadata, and this module turns them into [`Settings`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,23 +30,23 @@ pub fn alterable_broker_key(name: &str) -> Option<&'static Key> {
         .or_else(|| ineffective::key(name))
 }
 
-/// What was set, name to text.
+/// Overrides as text, by key name.
 pub type Overrides = BTreeMap<String, String>;
 
-/// Whose settings are changed.
+/// The brokers to which a change applies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BrokerLevel {
-    /// All brokers' (resource "").
+    /// All brokers (resource "").
     Cluster,
-    /// This broker's.
+    /// This broker.
     Node,
 }
 
-/// The broker's settings as they are now. Plain data: every shard and the controller has its own,
-/// each made from the same metadata.
+/// The broker's current settings. They are plain data: each shard and the controller builds its own
+/// copy from the same metadata.
 #[derive(Clone, Debug)]
 pub struct DynamicBrokerConfig {
-    /// As it was started.
+    /// The configuration at startup.
     pub(in crate::config) started: Arc<BrokerConfig>,
     pub(in crate::config) cluster: Arc<Overrides>,
     pub(in crate::config) node: Arc<Overrides>,
@@ -55,7 +55,7 @@ pub struct DynamicBrokerConfig {
 }
 
 impl DynamicBrokerConfig {
-    /// A broker whose settings nobody has changed.
+    /// Creates the settings of a broker without overrides.
     pub fn new(started: Arc<BrokerConfig>) -> DynamicBrokerConfig {
         DynamicBrokerConfig {
             cluster: Arc::default(),
@@ -66,8 +66,8 @@ impl DynamicBrokerConfig {
         }
     }
 
-    /// The same broker with other settings, for all brokers and for it alone. What is not valid any
-    /// more, since the file has changed, does not count: a sentence each says so.
+    /// Returns the settings with new cluster-wide and per-broker overrides. Overrides that a change
+    /// of the file has made invalid are ignored, and a message is returned for each.
     pub fn with(
         &self,
         cluster: Arc<Overrides>,
@@ -91,7 +91,7 @@ impl DynamicBrokerConfig {
         (config, left_out)
     }
 
-    /// The settings with two levels over them, and what of these is not valid.
+    /// Applies both levels of overrides, and also returns the errors of the invalid ones.
     fn layered(
         &self,
         cluster: &Overrides,
@@ -117,7 +117,7 @@ impl DynamicBrokerConfig {
         (settings, refused)
     }
 
-    /// Gives a key its value of the file again; whether it had another.
+    /// Resets a key to its value from the file. Returns whether it had a dynamic override.
     fn reset(&self, settings: &mut Settings, name: &str) -> bool {
         let is_dynamic = settings.get(name).is_some_and(|setting| {
             matches!(
@@ -131,12 +131,12 @@ impl DynamicBrokerConfig {
         is_dynamic
     }
 
-    /// Every broker key with the value that counts now.
+    /// Returns every broker key with its effective value.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// What a topic without overrides gets now.
+    /// Returns the current settings of a topic without overrides.
     pub fn topic_defaults(&self) -> &TopicConfig {
         &self.topic_defaults
     }
@@ -146,7 +146,7 @@ impl DynamicBrokerConfig {
         TopicConfig::resolve(&self.settings, overrides)
     }
 
-    /// What is set at a level.
+    /// Returns the overrides of a level.
     pub fn overrides(&self, level: BrokerLevel) -> &Overrides {
         match level {
             BrokerLevel::Cluster => &self.cluster,
@@ -154,8 +154,8 @@ impl DynamicBrokerConfig {
         }
     }
 
-    /// Whether a level may have these overrides, all of them: names, values, and what goes together
-    /// with the rest. The order is Kafka's (`DynamicBrokerConfig.validate`).
+    /// Validates the complete overrides of a level: names, values, and consistency with the other
+    /// settings. The checks run in Kafka's order (`DynamicBrokerConfig.validate`).
     pub fn check(
         &self,
         level: BrokerLevel,
@@ -242,7 +242,7 @@ impl DynamicBrokerConfig {
 }
 
 impl InvalidBrokerConfig {
-    /// Whether it is the value of one of these that is refused.
+    /// Returns whether this error rejects the value of one of these overrides.
     fn is_about(&self, overrides: &Overrides) -> bool {
         match self {
             InvalidBrokerConfig::InvalidValue { name, value, .. } => {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// One address to listen on, or to tell clients.
+/// An address to listen on, or to advertise to clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listener {
     /// In capitals (`PLAINTEXT`).

@@ -39,7 +39,8 @@ const GROWN_RING_DIVISOR: usize = 4;
 /// The pool of rings allows for this fraction more journals than placement intends.
 const SPARE_JOURNALS_DIVISOR: usize = 4;
 
-/// A holder's floor is its equal share of a derived budget divided by these. The rest is pooled.
+/// A holder's guaranteed minimum is its equal share of a derived budget divided by these. The rest
+/// is pooled.
 const TAIL_CACHE_FLOOR_DIVISOR: usize = 8;
 const RESPONSE_FLOOR_DIVISOR: usize = 2;
 const RING_FLOOR_DIVISOR: usize = 2;
@@ -128,7 +129,8 @@ impl MemoryBudget {
     }
 }
 
-/// A budget of the node: a floor for each holder, and a pool with the rest. Clones share the pool.
+/// A budget of the node: a guaranteed minimum for each holder, and a pool with the rest. Clones
+/// share the pool.
 #[derive(Clone, Debug)]
 pub struct SharedBudget {
     pub floor: usize,
@@ -136,7 +138,7 @@ pub struct SharedBudget {
 }
 
 impl SharedBudget {
-    /// Gives each holder its equal share of `total`, divided by `floor_divisor`, as its floor.
+    /// Gives each holder its equal share of `total`, divided by `floor_divisor`, as its minimum.
     pub fn new(total: usize, holder_count: usize, floor_divisor: usize) -> SharedBudget {
         // A single holder has no use for a pool.
         let divisor = if holder_count > 1 { floor_divisor } else { 1 };
@@ -179,7 +181,7 @@ impl BrokerConfig {
         self.shared(RESPONSE_KEY, share, shard_count, RESPONSE_FLOOR_DIVISOR)
     }
 
-    /// Creates the node's budget for ring sizes, with a floor for each shard in each directory.
+    /// Creates the node's budget for ring sizes, with a minimum for each shard in each directory.
     #[doc(hidden)]
     pub fn ring_budget(&self, shard_count: usize) -> SharedBudget {
         let share = self.settings.number(JOURNAL_KEY) as usize;
@@ -188,7 +190,7 @@ impl BrokerConfig {
     }
 
     /// Returns the ring size that a journal asks for. The pool suffices for the journals that
-    /// placement intends, and some more; any further journal may get only its floor.
+    /// placement intends, and some more; any further journal may get only its minimum.
     #[doc(hidden)]
     pub fn ring_size(&self, shard_count: usize) -> u64 {
         let SharedBudget { floor, pool } = self.ring_budget(shard_count);

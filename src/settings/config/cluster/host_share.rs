@@ -3,7 +3,7 @@
 use super::{ClusterConfig, is_loopback, is_same_host};
 use crate::config::BrokerConfig;
 
-/// This node's place among the nodes that its configuration puts on the same host.
+/// This node's position among the nodes that its configuration puts on the same host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HostShare {
     /// The number of nodes among which the default CPUs and memory are divided. At least 1.

@@ -146,7 +146,7 @@ fn last_of_each(mut entries: Vec<Entry>) -> Vec<Entry> {
 struct Loader {
     settings: Settings,
     errors: Vec<ConfigError>,
-    /// The name and place with which each key was set. Keys may have aliases.
+    /// The name and location with which each key was set. Keys may have aliases.
     written_as: BTreeMap<&'static str, (String, Place)>,
     has_log_dirs: bool,
 }
@@ -421,7 +421,8 @@ impl Loader {
 }
 
 /// Returns whether `text` is how Kafka's tools and templates write "not set". An empty `log.dirs`
-/// is an error, as in Kafka, because records would go to a directory that nobody chose.
+/// is an error, as in Kafka, because records would go to a directory that the operator did not
+/// choose.
 fn means_unset(key: &Key, text: &str) -> bool {
     match key.name {
         "node.id" => text == "-1",

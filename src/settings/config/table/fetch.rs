@@ -1,4 +1,4 @@
-//! Reading.
+//! The keys for fetches.
 
 use super::super::key::{Key, Kind, Valid};
 

@@ -1,4 +1,4 @@
-//! Finding rows.
+//! Looks up keys in the table.
 
 use super::super::key::{Key, Scope};
 use super::{
@@ -53,7 +53,7 @@ pub fn keys() -> impl Iterator<Item = &'static Key> {
     THEMES.iter().flat_map(|theme| theme.keys)
 }
 
-/// The broker key that answers to `name` (an alias counts).
+/// Returns the broker key with this name or alias.
 pub fn broker_key(name: &str) -> Option<&'static Key> {
     keys().find(|key| key.scope == Scope::Broker && key.answers_to(name))
 }

@@ -1,4 +1,4 @@
-//! The table of the keys that Ringlog honours, one file a theme.
+//! The table of the keys that Ringlog honours, with one file per theme.
 
 mod cluster;
 mod compaction;

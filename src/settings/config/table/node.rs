@@ -1,4 +1,4 @@
-//! Who the broker is and where it keeps its data.
+//! The keys for the broker's identity and data directories.
 
 use super::super::key::{Key, Kind, Valid};
 

@@ -1,4 +1,4 @@
-//! What is deleted, and when.
+//! The keys for retention.
 
 use super::super::key::{Key, Kind, Valid, same, times};
 

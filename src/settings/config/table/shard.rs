@@ -1,4 +1,4 @@
-//! Cores and memory: all Ringlog's own.
+//! The keys for cores and memory, none of which Kafka has.
 
 use super::super::key::{Key, Kind, Valid};
 

@@ -47,7 +47,7 @@ fn a_brokers_own_setting_counts_before_that_of_all_and_that_of_the_file() {
     assert_eq!(number(&config), 3000);
     let retention = config.topic_defaults().retention;
     assert_eq!(retention, Some(Duration::from_millis(3000)));
-    // The levels are given whole: what is not in them is taken back.
+    // Each level is replaced completely, so omitted keys are reset.
     let (config, _) = changed(&config, &[], &[]);
     assert_eq!(number(&config), 1000);
 }
@@ -65,7 +65,7 @@ fn what_is_not_valid_any_more_does_not_count_and_the_rest_does() {
     assert_eq!(left_out.len(), 3, "{left_out:?}");
     assert_eq!(config.settings().number("num.partitions"), 1);
     assert_eq!(config.topic_defaults().segment_ms, 77);
-    // What does not go together: 20,000,000 is more than log.unflushed.bytes.max.
+    // A conflict: 20,000,000 is more than log.unflushed.bytes.max.
     let own = [("message.max.bytes", "20000000"), ("log.roll.ms", "88")];
     let (config, left_out) = changed(&config, &[], &own);
     assert_eq!(left_out.len(), 1, "{left_out:?}");
@@ -88,7 +88,7 @@ fn a_level_is_checked_with_the_other_one() {
     let (config, _) = changed(&config, &[], &[(max, "100")]);
     let check = |level, pairs: &[(&str, &str)]| config.check(level, &overrides(pairs));
     assert!(check(BrokerLevel::Cluster, &[(min, "101")]).is_err());
-    // The broker's own wins over what all get.
+    // A per-broker value overrides the cluster-wide one.
     assert!(check(BrokerLevel::Cluster, &[(max, "1"), (min, "50")]).is_ok());
     let nobody = [("max.connections.per.ip", "0")];
     assert!(check(BrokerLevel::Cluster, &nobody).is_err());

@@ -171,7 +171,7 @@ fn a_password_may_look_like_a_reference_to_an_unlisted_provider() {
     let (value, warnings) = password("x${hunter2:b}${env:HOST}").unwrap();
     assert_eq!(value.as_deref(), Some("x${hunter2:b}pod-0"));
     assert!(warnings.contains("literally") && !warnings.contains("hunter2"));
-    // `file` is not listed, but nobody chooses this as a password.
+    // `file` is not listed, but this is not a plausible password.
     let (value, warnings) = password("${file:/a:b}").unwrap();
     assert!(value.is_none() && warnings.contains("no config provider named `file`"));
 }

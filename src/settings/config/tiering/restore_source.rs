@@ -12,7 +12,7 @@ pub const RESTORED_FROM: &str = "remote.storage.restored.from";
 /// The limit of a file name.
 const DIRECTORY_SIZE_MAX: usize = 255;
 
-/// Leaves room for the offsets of new records, and for later generations.
+/// Leaves space for the offsets of new records, and for later generations.
 const NUMBER_MAX: i64 = i64::MAX / 2;
 
 /// The directory of the object store in which a restored topic writes.

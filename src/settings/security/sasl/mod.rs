@@ -1,8 +1,8 @@
 //! The broker and client sides of SASL GSSAPI, PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER.
 //!
-//! An exchange turns one message into the next; the caller carries the messages in
-//! SaslAuthenticate requests and supplies the time. Loading blocks, as do [`SaslServer::maintain`]
-//! and [`SaslClient::fetch_ticket`]. For the other calls, `may_block` tells.
+//! An exchange turns one message into the next; the caller carries the messages in SaslAuthenticate
+//! requests and supplies the time. Loading blocks, as do [`SaslServer::maintain`] and
+//! [`SaslClient::fetch_ticket`]. `may_block` reports whether the other calls can block.
 
 mod client;
 mod endpoint;

@@ -58,7 +58,7 @@ pub(super) fn failure(place: &Place, reason: impl Into<String>) -> Box<ConfigErr
     })
 }
 
-/// The place of a setting that Bitnami's image has without any variable.
+/// Returns the location of a setting that Bitnami's image has without any variable.
 pub(super) fn bitnami_default() -> Place {
     Place::File {
         name: "default of Bitnami's image".to_owned(),

@@ -91,7 +91,8 @@ impl Rules {
     pub(in crate::security::sasl) fn apply(&self, principal: &str) -> Result<String, Unmapped> {
         let (name, realm) = principal.split_once('@').ok_or(Unmapped::Malformed)?;
         let parts: Vec<&str> = [realm].into_iter().chain(name.split('/')).collect();
-        // A backslash escapes a separator within a component, which the rules could not tell apart.
+        // A backslash escapes a separator within a component, which the rules could not
+        // distinguish.
         if parts.len() > 3 || realm.contains(['/', '@']) || principal.contains('\\') {
             return Err(Unmapped::Malformed);
         }

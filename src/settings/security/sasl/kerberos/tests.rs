@@ -1,4 +1,4 @@
-//! What needs no KDC. `tests/compat/kerberos` covers the rest.
+//! Tests that need no KDC. `tests/compat/kerberos` covers the rest.
 
 mod realm;
 

@@ -90,7 +90,7 @@ proptest! {
         prop_assert_eq!(InitialResponse::parse(&message).unwrap().token, &token);
     }
 
-    /// `fuzz` asserts that corrupt input authenticates nobody.
+    /// `fuzz` asserts that corrupt input never authenticates.
     #[test]
     fn corrupt_messages_are_handled(
         edits in vec((any::<Index>(), 0..4_usize, select(&b"\0\x01,=.\"\\/;\xc3\xa97"[..])), 0..4),
