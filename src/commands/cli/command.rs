@@ -88,11 +88,11 @@ enum Command {
 }
 
 impl Command {
-    /// What is logged unless `RINGLOG_LOG` says otherwise.
+    /// Returns the log level that applies unless `RINGLOG_LOG` is set.
     fn log_level(&self) -> &'static str {
         match self {
             Command::Format(_) | Command::Start(_) | Command::Image(ImageCommand::Run(_)) => "info",
-            // The simulated brokers have every reason to complain.
+            // Simulated brokers log many expected errors.
             Command::Sim(_) => "off",
             _ => "warn",
         }
@@ -118,8 +118,9 @@ impl Command {
     }
 }
 
-/// Runs the process. What fails is one sentence on stderr and exit code 1, or what a shell makes of
-/// the signal that came too early. `cluster verify` has exit codes for its findings.
+/// Runs the process. A failure prints one sentence on stderr and exits with code 1, or with the
+/// shell's code for the signal that interrupted the command. `cluster verify` has exit codes for
+/// its findings.
 pub fn main() -> ExitCode {
     let command = parse_arguments::<Arguments>().command;
     log_to_stderr(command.log_level());

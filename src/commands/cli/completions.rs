@@ -1,4 +1,4 @@
-//! `ringlog completions`: what a shell needs to complete our commands and options.
+//! `ringlog completions`: generates shell completion scripts.
 
 use std::io::Write;
 
@@ -35,7 +35,7 @@ impl From<KnownShell> for Shell {
 /// Prints the script for a shell; `command` is the whole command line.
 pub(super) fn run(args: &CompletionsArgs, mut command: Command) -> Result<()> {
     let name = command.get_name().to_owned();
-    // In memory first: the generator panics when its reader has gone.
+    // Generate into memory, because the generator panics on a closed pipe.
     let mut script = Vec::new();
     generate(Shell::from(args.shell), &mut command, name, &mut script);
     let mut out = Output::new();

@@ -171,7 +171,7 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
     Ok(())
 }
 
-/// `key=value`, the source, and what else is set of it.
+/// Formats `key=value`, its source and its other synonyms.
 fn line(target: &AnyTarget, entry: &ConfigEntry) -> String {
     let value = entry.value.as_deref().unwrap_or(match entry.is_sensitive {
         true => "(hidden)",
@@ -273,7 +273,7 @@ impl EditArgs {
     }
 }
 
-/// Which edit a value is for.
+/// Creates the edit that applies a value.
 type EditWithValue = fn(String) -> ConfigEdit;
 
 fn edit_json((name, edit): &(String, ConfigEdit)) -> Value {

@@ -1,4 +1,4 @@
-//! `ringlog consume`: records to standard output, in kcat's manner.
+//! `ringlog consume`: prints records to standard output, like kcat.
 
 mod group;
 mod output;
@@ -103,7 +103,7 @@ pub(super) struct ConsumeArgs {
 }
 
 impl ConsumeArgs {
-    /// Whether the command ends by itself. What ends it before that is an error then.
+    /// Returns whether the command has a defined end. Stopping before it is then an error.
     fn has_end(&self) -> bool {
         self.exit_at_end || self.count.is_some()
     }
@@ -253,7 +253,7 @@ async fn consume(
         };
         anyhow::Ok(fetcher.assign(topic, partition, start).await?)
     };
-    // One that is offline holds up no other.
+    // An offline partition does not delay the others.
     let assigning = partitions.into_iter().map(|key| Box::pin(assign(key)));
     let assigning = assigning.collect();
     let printing = print_all(session, args, &fetcher, assigning, format, &mut failures);
@@ -263,7 +263,8 @@ async fn consume(
     failures.result()
 }
 
-/// Ends only when no broker answers any more, and the end that was asked for would never come.
+/// Handles outages. Returns only if the command has a defined end, which it cannot reach because no
+/// broker responds.
 async fn outlast_outages(session: &Session, args: &ConsumeArgs) -> Result<()> {
     if !args.has_end() {
         return session.tell_of_outages().await;
@@ -272,15 +273,15 @@ async fn outlast_outages(session: &Session, args: &ConsumeArgs) -> Result<()> {
     Err(session.client.lost(patience).await.into())
 }
 
-/// Partitions that cannot be read, or not any further. The others are read all the same.
+/// Counts the partitions that have failed. The others are still read.
 struct Failures {
     count: usize,
-    /// All that were to be read.
+    /// The number of partitions to read.
     partition_count: usize,
 }
 
 impl Failures {
-    /// Tells of a partition; returns the error when it is the whole command's.
+    /// Logs a partition's error, or returns it if it ends the whole command.
     fn add(&mut self, error: anyhow::Error) -> Result<()> {
         let is_partitions = matches!(
             error.downcast_ref::<ClientError>(),
@@ -302,7 +303,8 @@ impl Failures {
     }
 }
 
-/// The first result of any of these, which is then gone from them. Never ends without any.
+/// Returns the result of the first future that completes, and removes it. Never returns if there
+/// are none.
 async fn next_of<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> F::Output {
     poll_fn(|cx| {
         for index in 0..futures.len() {
@@ -323,7 +325,8 @@ enum Event {
     Stopped,
 }
 
-/// Prints until there is enough, or a stop. Partitions are read as soon as they are assigned.
+/// Prints records until the requested end or a signal. Partitions are read as soon as they are
+/// assigned.
 async fn print_all(
     session: &Session,
     args: &ConsumeArgs,
@@ -341,7 +344,7 @@ async fn print_all(
     };
     let mut ends = BTreeSet::new();
     while ends.len() + failures.count < failures.partition_count {
-        // Before what is buffered, however much that is.
+        // A signal takes precedence over any buffered records.
         if session.stop.is_set() {
             return ended_by_signal(session, args, printer.printed_count);
         }
@@ -370,13 +373,13 @@ async fn print_all(
             },
         };
         failures.add(error)?;
-        // It may have ended before, and counts once.
+        // The partition may already have reached its end, and must count only once.
         ends.retain(|key| fetcher.position(&key.topic, key.partition).is_some());
     }
     Ok(())
 }
 
-/// How a signal ends the command: well, unless another end was asked for.
+/// Returns the result after a signal: success, unless the command had a defined end.
 fn ended_by_signal(session: &Session, args: &ConsumeArgs, printed_count: u64) -> Result<()> {
     let done = format!("before the end: {printed_count} records were printed");
     match session.signal.stopped(done) {
@@ -385,7 +388,7 @@ fn ended_by_signal(session: &Session, args: &ConsumeArgs, printed_count: u64) ->
     }
 }
 
-/// The offset that has `count` offsets behind it up to `end`, or the first one there is.
+/// Returns the offset `count` before `end`, or the log start offset if that is higher.
 async fn last(
     session: &Session,
     topic: &str,
@@ -434,7 +437,7 @@ impl Printer<'_> {
             }
         });
         let flow = printed?;
-        // What is sound before damage, too.
+        // Also print the valid records that precede a corrupt one.
         self.out.flush()?;
         read?;
         Ok(flow)

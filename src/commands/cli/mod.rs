@@ -1,11 +1,11 @@
 //! The `ringlog` command line: one module for each subcommand, except that `security` has three.
 //! `client` and `terminal` have what they share.
 //!
-//! An error is one sentence on standard error and exit code 1; a misused option is clap's, exit
-//! code 2; `produce` that a signal stops before the end of its input, and `consume` before the end
-//! that was asked for, have 128 and the signal's number, as shells say it. Standard output carries
-//! nothing but what was asked for, so that it can be piped; when its reader goes away the program
-//! ends without a word. Logs go to standard error.
+//! An error prints one sentence on standard error and exits with code 1. Clap reports usage errors
+//! with code 2. If a signal stops `produce` before the end of its input, or `consume` before the
+//! requested end, the code is 128 plus the signal's number, as in shells. Standard output carries
+//! only the requested data, so that it can be piped, and the program exits silently when that pipe
+//! closes. Logs go to standard error.
 
 #![allow(
     clippy::disallowed_methods,

@@ -1,4 +1,4 @@
-//! `ringlog produce`: records from standard input, in kcat's manner.
+//! `ringlog produce`: sends records from standard input, like kcat.
 
 use std::cell::RefCell;
 use std::io::Read;
@@ -25,14 +25,14 @@ use super::terminal::signals::SECOND_SIGNAL_AFTER;
 use super::time_options::parse_milliseconds;
 use super::topic::suggestion::with_suggestion;
 
-/// Bytes read from standard input at once, and how many such pieces may wait.
+/// The size of one read from standard input, and how many such chunks may be queued.
 const CHUNK_SIZE: usize = 256 << 10;
 const CHUNK_COUNT_MAX: usize = 8;
 
 /// Larger than Kafka's default, because input from a file or pipe arrives in bulk.
 const DEFAULT_BATCH_SIZE: usize = 128 << 10;
 
-/// How often an idle standard input is looked at.
+/// How often an idle standard input is polled.
 const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The arguments of `ringlog produce`.
@@ -199,7 +199,7 @@ async fn end_transaction(
     }))
 }
 
-/// Says after a signal what keeps the command. Never ends.
+/// After a signal, logs what the command is waiting for. Never returns.
 async fn tell_of_waiting(session: &Session, deliveries: &RefCell<Deliveries>, timeout: Duration) {
     session.reactor.stopped(&session.stop).await;
     // From then on a second signal counts.
@@ -237,13 +237,13 @@ fn name(value: Option<impl ValueEnum>) -> Option<String> {
     Some(value?.to_possible_value()?.get_name().to_owned())
 }
 
-/// What became of the records.
+/// The delivery counts of the records.
 #[derive(Default)]
 struct Deliveries {
-    /// Given to the client.
+    /// Records passed to the client.
     sent_count: u64,
     delivered_count: u64,
-    /// Given up.
+    /// Records whose delivery has failed.
     lost_count: u64,
     first_loss: Option<ClientError>,
 }
@@ -320,8 +320,9 @@ async fn send_input(
     Ok(ControlFlow::Continue(()))
 }
 
-/// Breaks when a signal or a loss came before the record had room: then it is not sent, and none
-/// behind it may be, so that what a signal leaves is the beginning of the input.
+/// Sends a record. Breaks if a signal or a failed delivery occurs before there is buffer space for
+/// it. Neither it nor any later record may then be sent, so that the sent records are a prefix of
+/// the input.
 async fn send(
     session: &Session,
     topic: &TopicProducer,
@@ -339,7 +340,8 @@ async fn send(
     let send = async {
         while deliveries.borrow().first_loss.is_none() {
             match topic.send(&record).await {
-                // An outage: batches give their room back when they are delivered, or too old.
+                // During an outage, batches free their memory only when they are delivered or
+                // expire.
                 Err(ClientError::BufferFull(_)) => {}
                 sent => return Some(sent),
             }
@@ -350,7 +352,7 @@ async fn send(
         session.reactor.stopped(&session.stop).await;
         None
     };
-    // Waiting for room must not outlive a signal.
+    // A signal must end the wait for buffer space.
     let Some(sent) = or(send, stopped).await else {
         return Ok(ControlFlow::Break(()));
     };
@@ -359,8 +361,8 @@ async fn send(
     Ok(ControlFlow::Continue(()))
 }
 
-/// A thread that reads standard input, since a read of it blocks. It ends with the process, or when
-/// nobody wants more.
+/// Reads standard input in a thread, because reads block. The thread ends with the process, or when
+/// the receiver is dropped.
 fn read_input() -> Receiver<std::io::Result<Vec<u8>>> {
     let (sender, receiver) = sync_channel(CHUNK_COUNT_MAX);
     std::thread::spawn(move || feed(std::io::stdin().lock(), &sender));
@@ -386,7 +388,7 @@ fn feed(mut input: impl Read, sender: &SyncSender<std::io::Result<Vec<u8>>>) {
     }
 }
 
-/// How a record is made from a piece of input.
+/// How a record is built from a chunk of input.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     partition: Option<PartitionIndex>,
@@ -473,11 +475,11 @@ impl Layout {
     }
 }
 
-/// Cuts a stream of bytes at a delimiter.
+/// Splits a stream of bytes at a delimiter.
 struct Splitter {
     delimiter: Vec<u8>,
     buffer: Vec<u8>,
-    /// Where the next piece begins.
+    /// Where the next chunk begins.
     start: usize,
     /// No delimiter begins before here.
     searched: usize,
@@ -500,7 +502,7 @@ impl Splitter {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next piece that a delimiter ends.
+    /// Returns the next chunk that a delimiter ends.
     fn next(&mut self) -> Option<&[u8]> {
         match find(&self.buffer[self.searched..], &self.delimiter) {
             Some(ahead) => {
@@ -518,13 +520,13 @@ impl Splitter {
         }
     }
 
-    /// What no delimiter has ended yet.
+    /// Returns the bytes after the last delimiter.
     fn rest(&self) -> &[u8] {
         &self.buffer[self.start..]
     }
 }
 
-/// Where `wanted`, which is not empty, first stands in `bytes`.
+/// Returns the first position of `wanted`, which is not empty, in `bytes`.
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
     let (&first, others) = wanted.split_first()?;
     let mut from = 0;

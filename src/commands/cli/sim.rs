@@ -91,7 +91,7 @@ impl SimArgs {
     }
 }
 
-/// Plays the seeds; the first promise that is not kept ends it.
+/// Runs the seeds until the first violation.
 pub(super) fn run(args: &SimArgs) -> Result<()> {
     if args.trace.is_some() && args.seeds != 1 {
         bail!("--trace requires a single seed; remove --seeds");
@@ -114,7 +114,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
                 .with_context(|| format!("cannot write the trace to {}", path.display()))?;
         }
         if let Some(violation) = &outcome.violation {
-            // Whoever reads the figures or not, it has failed.
+            // The run has failed even if the statistics cannot be printed.
             let _ = print(&tally, args, &outcome);
             print_error(format!("ringlog: seed {seed}: {violation}"));
             tell_how_to_replay(args, options);
@@ -125,8 +125,8 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
     Ok(last.map_or(Ok(()), |outcome| print(&tally, args, &outcome))?)
 }
 
-/// Not by `println!`: where nobody reads any more, that would panic, which here means that an
-/// assertion of the broker does not hold.
+/// Avoids `println!`, which panics on a closed pipe. A panic here would be reported as a failed
+/// broker assertion.
 fn print(tally: &Tally, args: &SimArgs, last: &Outcome) -> std::io::Result<()> {
     let mut output = Output::new();
     write!(output, "{tally}")?;
@@ -153,7 +153,7 @@ fn print_error(line: impl std::fmt::Display) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// Prints the command that plays a failing seed, and the shortest one that does so.
+/// Prints the command that reproduces a failing seed, and the shortest one found.
 fn tell_how_to_replay(args: &SimArgs, options: SeedOptions) {
     print_error(format!(
         "ringlog: to reproduce, run: {}",
@@ -182,7 +182,7 @@ fn tell_how_to_replay(args: &SimArgs, options: SeedOptions) {
     ));
 }
 
-/// Plays a seed in a process of its own, which a failing assertion may end.
+/// Runs a seed in a separate process, because a failed assertion ends it.
 fn fails(command_line: &str) -> bool {
     let Ok(program) = std::env::current_exe() else {
         return false;
@@ -195,8 +195,8 @@ fn fails(command_line: &str) -> bool {
     command.status().is_ok_and(|status| !status.success())
 }
 
-/// An assertion that fails ends the process as a promise that is not kept does; its message, and
-/// the seed behind it, are all that there is to say.
+/// Makes a failed assertion end the process like a violation, printing only its message and then
+/// the seed.
 fn exit_on_panic(args: &SimArgs, options: SeedOptions) {
     let args = args.clone();
     std::panic::set_hook(Box::new(move |panic| {

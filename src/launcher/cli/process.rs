@@ -45,7 +45,7 @@ pub fn parse_arguments<P: Parser>() -> P {
     })
 }
 
-/// Whoever read our output has enough of it: not an error.
+/// Returns whether the reader of the output has closed its pipe, which is not an error.
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref::<std::io::Error>();
     error.is_some_and(|error| error.kind() == ErrorKind::BrokenPipe)
@@ -59,10 +59,10 @@ pub fn log_to_stderr(default_level: &str) {
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(STDERR)
-        // In a file they would stand between the names and the values that people look for.
+        // In a file, colour codes would separate names from values and break searches.
         .with_ansi(std::io::stderr().is_terminal() && !wants_no_color())
-        // A line that cannot be written, on a full disk say, is lost: to complain of it there
-        // would be a panic.
+        // Drop a line that cannot be written, as on a full disk. Reporting that error to the same
+        // stream would panic.
         .log_internal_errors(false)
         .with_filter_reloading();
     let handle = subscriber.reload_handle();

@@ -139,7 +139,8 @@ pub fn run_and_announce(args: &ConfigArgs, announce: &dyn Fn()) -> Result<()> {
     owner.warn_of_crash();
     let stop = StopSignal::new();
     FirstSignal::register(&stop_signals(), &stop, FAREWELL)?;
-    // Else a limit on the size of files ends the process; so the write fails, as on a full disk.
+    // Exceeding the file size limit would otherwise kill the process. With a handler, the write
+    // fails as on a full disk.
     signal_hook::flag::register(SIGXFSZ, Arc::default())?;
     log_output::start_thread().context("cannot start the thread for log output")?;
     let progress = StartupProgress::default();
@@ -167,8 +168,8 @@ pub fn run_and_announce(args: &ConfigArgs, announce: &dyn Fn()) -> Result<()> {
     Ok(())
 }
 
-/// A terminal that is closed stops the broker as Ctrl-C does, unless it was started to outlive that
-/// (`nohup`), as with a JVM.
+/// Returns the signals that stop the broker. As with a JVM, closing the terminal acts like Ctrl-C
+/// unless SIGHUP is ignored (`nohup`).
 pub fn stop_signals() -> Vec<c_int> {
     let mut signals = vec![SIGTERM, SIGINT];
     if !is_ignored(SIGHUP) {
@@ -185,7 +186,8 @@ fn is_ignored(signal: c_int) -> bool {
     ignored.is_some_and(|mask| mask >> (signal - 1) & 1 == 1)
 }
 
-/// Nobody may be reading: a supervisor that has closed the pipe is no reason to end.
+/// Prints the startup banner. Write errors are ignored, because a supervisor may have closed the
+/// pipe.
 fn banner(broker: &Broker, config: &BrokerConfig) {
     let BrokerInfo {
         address,

@@ -32,14 +32,14 @@ pub(in crate::cli) struct NodeArgs {
 pub(in crate::cli) struct Node {
     /// Such as `node 1`, or the URL if the ID is not known.
     pub(in crate::cli) name: String,
-    /// Or why it cannot be reached.
+    /// The URL, or the reason why the node cannot be reached.
     pub(in crate::cli) url: Result<Url, String>,
 }
 
 pub(in crate::cli) struct Nodes {
     /// Not empty.
     pub(in crate::cli) all: Vec<Node>,
-    /// What they were found with, unless `--url` named them.
+    /// The properties with which the nodes were discovered, unless `--url` named them.
     pub(in crate::cli) properties: Option<ClientProperties>,
 }
 

@@ -17,7 +17,7 @@ const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 /// How long a command waits for a topic or a broker before it gives up.
 const API_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long no broker may answer before a command that goes on says so.
+/// How long all brokers must be unreachable before a long-running command logs a warning.
 const OUTAGE_TOLD_AFTER: Duration = Duration::from_secs(5);
 
 const CONNECT_RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -50,7 +50,7 @@ impl ServerArgs {
     }
 }
 
-/// What a command works with.
+/// The context in which a command runs.
 #[derive(Clone)]
 pub(in crate::cli) struct Session {
     pub(in crate::cli) reactor: Reactor,
@@ -61,7 +61,8 @@ pub(in crate::cli) struct Session {
 }
 
 impl Session {
-    /// Says when no broker answers any more, and when one does again, once each. Never ends.
+    /// Logs once when all brokers become unreachable, and once when one responds again. Never
+    /// returns.
     pub(in crate::cli) async fn tell_of_outages<T>(&self) -> T {
         let servers = self.client.options().bootstrap_servers.join(",");
         loop {

@@ -75,7 +75,7 @@ struct Status {
     cluster_id: Option<String>,
     layout: Layout,
     counts: BTreeMap<NodeId, Counts>,
-    /// Of each broker that responded.
+    /// The health of each broker that responded.
     health: BTreeMap<NodeId, Health>,
     quorum: Result<QuorumView, String>,
     now: Timestamp,

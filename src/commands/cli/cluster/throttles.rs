@@ -1,7 +1,7 @@
 //! Sets and removes replication throttles with Kafka's keys (KIP-73).
 //!
 //! Topics' replica lists are set before the brokers' rates and removed after them. The lists
-//! therefore show a later run that an interrupted one left throttles behind.
+//! therefore show a later run that an interrupted one did not remove its throttles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

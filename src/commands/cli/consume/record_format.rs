@@ -11,7 +11,7 @@ use crate::cli::log::bytes_value;
 use crate::cli::terminal::escapes::unescape;
 use crate::cli::terminal::text::write_json;
 
-/// A format, ready to be printed with.
+/// A parsed format string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RecordFormat {
     pieces: Vec<Piece>,

@@ -1,5 +1,5 @@
-//! `ringlog log dump`: what Kafka's DumpLogSegments prints, with the same names, of files of ours
-//! and of Kafka's.
+//! `ringlog log dump`: prints Ringlog's and Kafka's files like Kafka's DumpLogSegments, with the
+//! same field names.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -28,8 +28,8 @@ use super::quorum;
 use super::small_files;
 use crate::cli::terminal::output::Output;
 
-/// Prints every file that is named, and what is known in every directory. What cannot be read as
-/// what it is called is said in its place; in the end it is an error.
+/// Prints each named file, and the known files in each directory. Content that does not match its
+/// file's type is reported inline, and makes the command fail at the end.
 pub(super) fn run(args: &DumpArgs) -> Result<()> {
     let mut dump = Dump {
         args,
@@ -124,14 +124,14 @@ impl Dump<'_> {
             kind => self.small_file(path, kind),
         };
         dumped.map_err(|error| match error.downcast::<std::io::Error>() {
-            // Not the file's: whoever read our output has enough.
+            // The reader of the output has closed its pipe, which is not the file's error.
             Ok(error) if error.kind() == std::io::ErrorKind::BrokenPipe => error.into(),
             Ok(error) => anyhow::Error::new(error).context(format!("{}", path.display())),
             Err(error) => error,
         })
     }
 
-    /// Prints a line; in JSON it also says the file.
+    /// Prints a line. In JSON, it includes the file's name.
     fn print(&mut self, path: &Path, line: Line) -> Result<()> {
         let line = match self.style {
             Style::Text => line,
@@ -284,14 +284,14 @@ impl Dump<'_> {
         }
     }
 
-    /// What follows is of the segment that had the file before, or torn.
+    /// Reports that the rest of the file is torn, or left from the segment that used it before.
     fn recycled(&mut self, path: &Path, position: u64, size: u64) -> Result<()> {
         let line = Line::new("recycled").with("recycledFrom", position);
         self.print(path, line.with("size", size))
     }
 
     fn records(&mut self, path: &Path, batch: &BatchView<'_>, is_metadata: bool) -> Result<()> {
-        // A damaged batch is shown as far as it can be read.
+        // A corrupt batch is shown as far as it can be read.
         let records = match self.decompressor.records(batch, DECOMPRESSED_SIZE_MAX) {
             Ok(records) => records,
             Err(error) => return self.fault(path, None, &error.to_string()),
@@ -336,7 +336,7 @@ impl Dump<'_> {
         }
     }
 
-    /// Both slots; producers and epochs of the newer one.
+    /// Prints both slots, and the producers and epochs of the newer one.
     fn recovery_checkpoint(&mut self, path: &Path, bytes: &[u8]) -> Result<()> {
         let newest = RecoveryCheckpoint::newest(bytes);
         let (first, second) = bytes.split_at(bytes.len() / 2);
@@ -345,7 +345,7 @@ impl Dump<'_> {
                 Ok(checkpoint) => {
                     self.print(path, small_files::checkpoint_line(slot, &checkpoint))?
                 }
-                // One is empty until the second checkpoint, and torn after a crash.
+                // One slot is empty until the second checkpoint, and may be torn after a crash.
                 Err(error) if newest.is_some() => {
                     let line = Line::new("checkpoint").with("slot", slot);
                     self.print(path, line.with("unused", error.to_string()))?;

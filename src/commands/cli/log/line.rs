@@ -1,4 +1,4 @@
-//! One thing that is printed: as `name: value` pairs, or as a JSON object.
+//! One line of output, printed as `name: value` pairs or as a JSON object.
 
 use std::io::{Result, Write};
 
@@ -18,7 +18,7 @@ pub(super) enum Style {
 }
 
 impl Line {
-    /// `kind` is what the thing is; only JSON says it.
+    /// `kind` is the type of the entry, which only JSON shows.
     pub(super) fn new(kind: &'static str) -> Line {
         Line {
             kind,

@@ -1,4 +1,4 @@
-//! `ringlog log`: files of a log directory, read as they lie there.
+//! `ringlog log`: reads the files of a log directory directly from disk.
 
 mod accept_loss;
 mod args;

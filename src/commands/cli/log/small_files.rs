@@ -1,4 +1,4 @@
-//! What is in the files beside the segments, a line for each entry.
+//! Prints the files other than segments, with one line per entry.
 
 use ringlog_base::types::{Offset, TopicPartition};
 use ringlog_formats::log_state::{

@@ -1,4 +1,4 @@
-//! `ringlog log verify`: would a start find everything as it was written?
+//! `ringlog log verify`: checks that startup would find all data as it was written.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write};
@@ -24,8 +24,8 @@ const LOCK_FILE: &str = ".lock";
 const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 
-/// Looks at every directory, prints what is wrong, and a last line of what was looked at. A
-/// problem is an error in the end; a note is not.
+/// Checks every directory, and prints the findings and a summary. A problem makes the command fail
+/// at the end; a note does not.
 pub(super) fn run(args: &VerifyArgs) -> Result<()> {
     let style = if args.json { Style::Json } else { Style::Text };
     let mut out = Output::new();
@@ -45,7 +45,7 @@ pub(super) fn run(args: &VerifyArgs) -> Result<()> {
         .and_then(|()| summary_line(&summary).print(style, &mut out))
         .and_then(|()| out.flush());
     match printed {
-        // Whoever reads it has enough of it; the exit code still says what was found.
+        // The reader has closed the pipe, but the exit code must still report the problems.
         Err(error) if error.kind() == ErrorKind::BrokenPipe && summary.problem_count > 0 => {}
         printed => printed?,
     }
@@ -95,7 +95,7 @@ fn verify(directory: &Path, is_deep: bool, report: &mut Report<'_>) -> Result<()
     Ok(verify_partition(&DiskFiles, directory, &options, report)?)
 }
 
-/// What the directory above has for a partition; 0 if it has nothing.
+/// Returns a partition's recovery point from the checkpoint in its parent directory, or 0.
 fn recovery_point(above: &Path, partition: &Path) -> i64 {
     let offsets = read_small_file(&DiskFiles, &above.join(RECOVERY_POINTS)).ok();
     let offsets = offsets.and_then(|text| decode_offsets(&String::from_utf8_lossy(&text)).ok());
@@ -112,8 +112,8 @@ fn recovery_point(above: &Path, partition: &Path) -> i64 {
         .unwrap_or(0)
 }
 
-/// Refuses a log directory that a broker has, ours or Kafka's. As long as what it gives lives, no
-/// broker of ours starts there.
+/// Rejects a log directory that a Ringlog or Kafka broker has locked. No Ringlog broker can start
+/// there until the result is dropped.
 pub(super) fn lock_out_brokers(directory: &Path) -> Result<Option<File>> {
     let path = directory.join(LOCK_FILE);
     let file = match File::open(&path) {
@@ -131,7 +131,7 @@ pub(super) fn lock_out_brokers(directory: &Path) -> Result<Option<File>> {
     Ok(Some(file))
 }
 
-/// Kafka locks by `FileChannel.tryLock`, which is not flock but a lock of the process (fcntl).
+/// Kafka locks with `FileChannel.tryLock`, which uses a per-process fcntl lock instead of flock.
 fn is_locked_by_java(file: &File) -> bool {
     let mut lock = libc::flock {
         l_type: libc::F_WRLCK as libc::c_short,
@@ -140,7 +140,7 @@ fn is_locked_by_java(file: &File) -> bool {
         l_len: 0,
         l_pid: 0,
     };
-    // SAFETY: the descriptor is open and the struct is the call's, for as long as it runs.
+    // SAFETY: the descriptor is open, and the call borrows the struct exclusively.
     let done = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &mut lock) };
     done == 0 && lock.l_type != libc::F_UNLCK as libc::c_short
 }

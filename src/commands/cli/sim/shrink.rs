@@ -1,18 +1,18 @@
-//! The shortest way to a failure: fewer steps, then fewer faults, as long as it still fails.
+//! Shrinks a failing run to fewer steps, and then fewer faults, as long as it still fails.
 
 use ringlog_simulator::sim::{Fault, FaultSet};
 
-/// Attempts at most, each of which plays the seed once.
+/// The most attempts, each of which runs the seed once.
 const ATTEMPT_COUNT_MAX: usize = 60;
 
-/// What a seed is played with.
+/// The parameters of one run of a seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Attempt {
     pub(super) steps: u64,
     pub(super) without: FaultSet,
 }
 
-/// Shrinks an attempt that fails; `faults` are those that the seed has, and `fails` plays it.
+/// Shrinks a failing attempt. `faults` are the seed's faults, and `fails` runs an attempt.
 pub(super) fn shrink(
     failing: Attempt,
     faults: impl Iterator<Item = Fault>,
@@ -27,20 +27,20 @@ pub(super) fn shrink(
     for fault in faults {
         shrinking.leave_out(fault);
     }
-    // With less going on it may fail earlier.
+    // With fewer faults, the run may fail earlier.
     shrinking.cut_steps();
     shrinking.shortest
 }
 
 struct Shrinking<F> {
-    /// It fails.
+    /// The shortest attempt known to fail.
     shortest: Attempt,
     attempts_left: usize,
     fails: F,
 }
 
 impl<F: FnMut(&Attempt) -> bool> Shrinking<F> {
-    /// Whether this fails, too: then it is the shortest.
+    /// Runs an attempt and returns whether it fails, in which case it becomes the shortest.
     fn attempt(&mut self, attempt: Attempt) -> bool {
         if self.attempts_left == 0 {
             return false;
@@ -53,8 +53,8 @@ impl<F: FnMut(&Attempt) -> bool> Shrinking<F> {
         fails
     }
 
-    /// Halves the distance to the fewest steps that fail. Where fewer steps fail and more do not it
-    /// finds some border, not the first.
+    /// Bisects the number of steps. If failure is not monotonic in that number, it finds some
+    /// boundary, not necessarily the lowest.
     fn cut_steps(&mut self) {
         let mut passing = 0;
         while self.shortest.steps > passing + 1 && self.attempts_left > 0 {
@@ -90,7 +90,7 @@ mod tests {
         without: FaultSet::EMPTY,
     };
 
-    /// Shrinks what fails from so many steps on and only with one fault.
+    /// Shrinks a run that fails only with at least `steps_needed` steps and one particular fault.
     fn shrunk(steps_needed: u64, needed: Fault) -> (Attempt, usize) {
         let mut count = 0;
         let found = shrink(LONG, Fault::ALL.iter().copied(), |attempt| {

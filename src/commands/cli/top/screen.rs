@@ -207,7 +207,7 @@ fn column_widths(table: &Table, available: usize) -> Vec<usize> {
     for column in 0..table.columns.len() {
         let width = match is_flexible(column) {
             true => FLEXIBLE_WIDTH_MIN,
-            // Leaves room for the sort marker.
+            // Leaves space for the sort marker.
             false => table.width(column).max(table.columns[column].0.len() + 1),
         };
         let Some(rest) = free.checked_sub(width + 1) else {

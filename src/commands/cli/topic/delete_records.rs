@@ -1,4 +1,4 @@
-//! `ringlog topic delete-records`: the oldest records of one partition go.
+//! `ringlog topic delete-records`: deletes the oldest records of one partition.
 
 use std::io::Write;
 
@@ -30,7 +30,7 @@ pub(super) struct DeleteRecordsArgs {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Before {
     Offset(Offset),
-    /// All that may be read.
+    /// The high watermark.
     End,
 }
 

@@ -115,7 +115,7 @@ pub(super) fn list_line(out: &mut impl Write, topic: &TopicView, is_json: bool) 
     }
 }
 
-/// One topic with its partitions; nothing of one that cannot be described, unless it is JSON.
+/// Prints a topic with its partitions. A topic with an error appears only in JSON.
 pub(super) fn describe(
     out: &mut impl Write,
     topic: &TopicView,
@@ -243,7 +243,7 @@ fn replication_factor(topic: &TopicView) -> usize {
     first.map_or(0, |first| first.replicas.len())
 }
 
-/// Of all replicas that are known, bytes.
+/// Returns the total size of all known replicas, in bytes.
 fn topic_size(topic: &TopicView, sizes: &Sizes) -> u64 {
     let replicas = topic.partitions.iter().flat_map(|partition| {
         let of = of(topic, partition);

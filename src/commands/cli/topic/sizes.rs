@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ringlog_base::types::{NodeId, TopicPartition};
 use ringlog_clients::client::{Admin, ClientError};
 
-/// Where each partition's replicas lie and how large they are, by broker.
+/// The directory and size of each partition's replicas, by broker.
 #[derive(Default)]
 pub(in crate::cli) struct Sizes {
     replicas: BTreeMap<TopicPartition, BTreeMap<NodeId, Placed>>,
@@ -15,13 +15,14 @@ pub(in crate::cli) struct Sizes {
 
 /// A replica on a broker.
 pub(in crate::cli) struct Placed {
-    /// Of its records, bytes.
+    /// The size of its records, in bytes.
     pub(in crate::cli) size: u64,
     pub(in crate::cli) log_dir: String,
 }
 
 impl Sizes {
-    /// Asks every broker of the cluster. What lies in a directory that is offline is not known.
+    /// Queries every broker of the cluster. Replicas in offline directories are missing from the
+    /// result.
     pub(in crate::cli) async fn ask(admin: &Admin) -> Result<Sizes, ClientError> {
         let mut sizes = Sizes::default();
         for &broker in admin.describe_cluster().await?.brokers.keys() {

@@ -13,7 +13,7 @@ use crate::cli::units;
 /// A row has a line of text, a bar and a gap.
 const ROW_HEIGHT: i32 = 46;
 const BAR_HEIGHT: i32 = 16;
-/// Leaves room for the first and last labels of an axis.
+/// Leaves space for the first and last labels of an axis.
 const AXIS_INSET: i32 = 20;
 
 /// A total and its parts. Parts with the same name have the same colour in all bars.

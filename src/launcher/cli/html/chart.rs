@@ -132,7 +132,7 @@ pub(super) fn text_width(text: &str) -> i32 {
     text.chars().count() as i32 * CHARACTER_WIDTH
 }
 
-/// Cuts `text` to about `width` pixels.
+/// Truncates `text` to about `width` pixels.
 pub(super) fn shorten(text: &str, width: i32) -> String {
     if text_width(text) <= width {
         return text.to_owned();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// A frame whose address has no symbol.
 const UNKNOWN: &str = "[unknown]";
 
-/// What starts a shard's thread and polls its tasks.
+/// The prefixes of the frames that start a shard's thread and poll its tasks.
 const RUNTIME: [&str; 18] = [
     "std::",
     "core::",

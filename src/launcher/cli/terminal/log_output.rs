@@ -22,7 +22,7 @@ static QUEUE: LazyLock<LogQueue> = LazyLock::new(|| LogQueue::new(QUEUE_SIZE_MAX
 
 static HAS_THREAD: AtomicBool = AtomicBool::new(false);
 
-/// What a pipe takes without waiting once it is ready (PIPE_BUF), bytes.
+/// The bytes that a ready pipe accepts without blocking (PIPE_BUF).
 const PIECE_SIZE: usize = 4096;
 
 /// Lines lost since the last one that was written.
@@ -72,7 +72,7 @@ fn write_patiently(mut line: &[u8]) {
     }
 }
 
-/// See the module. One `write` is one line, with its end.
+/// See the module documentation. Each `write` takes one line, including its newline.
 #[derive(Clone, Copy, Debug)]
 pub struct LogOutput;
 
@@ -84,7 +84,7 @@ impl Write for LogOutput {
         }
         let mut stderr = std::io::stderr().lock();
         let lost_count = LOST_COUNT.load(Ordering::Relaxed);
-        // Nobody is waited for twice.
+        // After a lost line, do not wait for the reader again.
         let patience = if lost_count > 0 {
             Duration::ZERO
         } else {
@@ -113,7 +113,7 @@ impl Write for LogOutput {
     }
 }
 
-/// Whether a write does not wait, or fails.
+/// Returns whether a write would complete or fail without blocking.
 fn is_ready(stderr: &StderrLock<'_>, patience: Duration) -> bool {
     let timeout = PollTimeout::try_from(patience).unwrap_or(PollTimeout::MAX);
     let mut descriptors = [PollFd::new(stderr.as_fd(), PollFlags::POLLOUT)];
@@ -121,7 +121,7 @@ fn is_ready(stderr: &StderrLock<'_>, patience: Duration) -> bool {
         match poll(&mut descriptors, timeout) {
             Err(Errno::EINTR) => {}
             Ok(0) => return false,
-            // An error is the write's to tell.
+            // The write reports any error.
             _ => return true,
         }
     }

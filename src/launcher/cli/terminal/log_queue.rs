@@ -41,7 +41,7 @@ impl State {
     }
 }
 
-/// Returns the line that stands in the place of dropped ones.
+/// Returns the line that replaces dropped ones.
 pub(super) fn dropped_note(count: u64) -> String {
     format!("ringlog: log lines dropped because standard error was not being read: {count}\n")
 }

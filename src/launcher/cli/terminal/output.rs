@@ -5,7 +5,8 @@ use std::io::{BufWriter, Result, StdoutLock, Write};
 /// Bytes gathered before a write.
 const BUFFER_SIZE: usize = 256 << 10;
 
-/// Standard output until dropped. What must be seen is flushed; an error of that is the caller's.
+/// Buffered standard output. The caller must flush output that has to be visible, and handle the
+/// error.
 pub struct Output {
     writer: BufWriter<StdoutLock<'static>>,
 }

@@ -1,8 +1,8 @@
 //! Signals that end a command: the first asks it to stop, a second ends it at once.
 //!
-//! `timeout`, systemd and others signal a process and then its group, so that two signals arrive in
-//! one moment and mean one thing. Only one that comes [`SECOND_SIGNAL_AFTER`] the first, or later,
-//! is a second wish.
+//! `timeout`, systemd and others signal a process and then its group, so one request can arrive as
+//! two signals. A signal counts as a second request only if it arrives at least
+//! [`SECOND_SIGNAL_AFTER`] after the first.
 
 use std::os::fd::AsFd;
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ use signal_hook::low_level;
 
 pub const SECOND_SIGNAL_AFTER: Duration = Duration::from_secs(1);
 
-/// What a shell adds to the number of the signal that has ended a program.
+/// A shell adds this to the signal number to form the exit code of a killed program.
 const SHELL_CODE: c_int = 128;
 
 /// The first signal that came, if any.
@@ -28,7 +28,7 @@ pub struct FirstSignal(Arc<First>);
 struct First {
     /// 0: none.
     number: AtomicI32,
-    /// Since the handlers were registered; the maximum until it is known.
+    /// The time of the signal since the handlers were registered; the maximum until it is known.
     at_ms: AtomicU64,
 }
 
@@ -42,8 +42,8 @@ impl Default for First {
 }
 
 impl FirstSignal {
-    /// Has the first of `signals` set `stop`. A second one says `farewell`, a whole line, and ends
-    /// the process with the exit code of a program that the signal has ended.
+    /// Makes the first of `signals` set `stop`. A second one prints `farewell`, a complete line,
+    /// and exits with the code of a program killed by that signal.
     pub fn register(
         signals: &[c_int],
         stop: &StopSignal,
@@ -69,8 +69,8 @@ impl FirstSignal {
         Ok(first)
     }
 
-    /// That the command has ended before its work was done, if by a signal; `done` says how far it
-    /// came.
+    /// Returns an error for unfinished work if a signal has stopped the command. `done` describes
+    /// its progress.
     pub fn stopped(&self, done: String) -> Option<Stopped> {
         let signal = self.0.number.load(Ordering::SeqCst);
         (signal != 0).then_some(Stopped { signal, done })
@@ -96,7 +96,7 @@ impl First {
     }
 }
 
-/// To standard error, from a signal handler. Who does not read is not waited for.
+/// Writes to standard error from a signal handler, unless that would block.
 fn say(line: &str) {
     let stderr = std::io::stderr();
     let mut descriptors = [PollFd::new(stderr.as_fd(), PollFlags::POLLOUT)];

@@ -18,7 +18,7 @@ pub(super) struct LogDir {
 
 pub(super) struct Mount {
     pub(super) file_system: String,
-    /// Of the mount and of its superblock, separated by commas.
+    /// The options of the mount and of its superblock, separated by commas.
     pub(super) options: String,
     /// As `major:minor`.
     pub(super) device_number: String,

@@ -222,7 +222,8 @@ impl Scan<'_, '_> {
         let (admin, names) = (Admin::new(self.client), [&*self.topic.name]);
         let mut topics = admin.describe_topics(Some(&names)).await?;
         let topic = topics.pop().context("the Metadata response has no topic")?;
-        // The list of brokers must not be older than the ISR, to tell why a replica has left it.
+        // The list of brokers must not be older than the ISR, to determine why a replica has left
+        // it.
         if topic.partitions != self.topic.partitions {
             let _ = self.client.refresh().await;
         }

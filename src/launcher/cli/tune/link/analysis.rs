@@ -20,7 +20,7 @@ const RECEIVER_WAIT_RATIO_MIN: f64 = 0.5;
 /// The share of a CPU from which a host counts as the limit.
 const CPU_RATIO_MIN: f64 = 0.85;
 
-/// A link is lossy from this share of retransmitted segments, if there were enough to tell.
+/// A link is lossy from this share of retransmitted segments, if there were enough to measure it.
 const LOSS_RATIO_MIN: f64 = 0.001;
 const LOSS_COUNT_MIN: u32 = 3;
 
