@@ -1,4 +1,4 @@
-//! Short calls about topics, offsets and the cluster, repeated while that may help.
+//! Admin calls for topics, offsets and the cluster, with retries.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -30,7 +30,7 @@ use super::fetcher::Isolation;
 use super::released::{ClientError, TopicView};
 use super::routing::Client;
 
-/// The offset of a DeleteRecords request that means all that may be read.
+/// The offset that means the high watermark in a DeleteRecords request.
 const HIGH_WATERMARK: Offset = -1;
 
 /// First version of DeleteTopics that names topics in structs.
@@ -56,11 +56,11 @@ pub struct NewTopic {
     pub configs: BTreeMap<String, String>,
 }
 
-/// What became of one topic of a call.
+/// The result for one topic of a call.
 #[derive(Clone, Debug)]
 pub struct TopicResult {
     pub name: String,
-    /// The topic's id, where the broker says it.
+    /// The topic's ID, if the broker returns it.
     pub result: Result<TopicId, ClientError>,
 }
 
@@ -73,9 +73,9 @@ pub enum OffsetSpec {
     Latest,
     /// Where the first open transaction begins; the high watermark if none is open.
     LastStable,
-    /// Of the first record with this timestamp (ms) or a later one.
+    /// The offset of the first record with this timestamp (ms) or a later one.
     Timestamp(Timestamp),
-    /// Of the record with the largest timestamp (KIP-734).
+    /// The offset of the record with the largest timestamp (KIP-734).
     MaxTimestamp,
 }
 
@@ -89,7 +89,7 @@ impl OffsetSpec {
         }
     }
 
-    /// With which a request asks for it.
+    /// Returns the isolation level of a request for this offset.
     fn isolation(self) -> Isolation {
         match self {
             OffsetSpec::LastStable => Isolation::ReadCommitted,
@@ -266,8 +266,8 @@ impl Admin {
         .map_err(ClientError::from)
     }
 
-    /// One offset of each of these partitions of a topic, in their order. `None`: no such record
-    /// (no timestamp that late, or an empty partition).
+    /// Returns one offset for each of these partitions of a topic, in order. `None` means that no
+    /// record matches, because the partition is empty or has no timestamp that late.
     pub async fn list_offsets(
         &self,
         topic: &str,
@@ -305,7 +305,8 @@ impl Admin {
         specs: &[(PartitionIndex, OffsetLookup)],
     ) -> Result<Vec<Option<Offset>>, CallError> {
         let last = specs.iter().map(|(partition, _)| *partition).max();
-        // Outside the repetitions: it has its own, and ends them when there is no hope.
+        // This is outside the retry loop because it retries by itself, and stops when that cannot
+        // help.
         self.client.topic_with(topic, last.unwrap_or(0)).await?;
         let found = self
             .read(|| async move {
@@ -351,7 +352,7 @@ impl Admin {
         let mut request = ListOffsetsRequest::default()
             .with_replica_id((-1).into())
             .with_topics(vec![wanted]);
-        // Brokers from before know no transactions.
+        // Older brokers do not support transactions.
         if version >= 2 {
             request.isolation_level = isolation.code();
         }
@@ -374,8 +375,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Deletes what lies before an offset of each of these partitions of a topic (`None`: all that
-    /// may be read). Gives for each, in their order, where it starts now.
+    /// Deletes the records before an offset in each of these partitions of a topic; `None` means
+    /// the high watermark. Returns the new log start offsets, in order.
     pub async fn delete_records(
         &self,
         topic: &str,
@@ -436,7 +437,7 @@ impl Admin {
             let subject = || format!("{topic}-{index}");
             let start = match CallError::check(partition.error_code, subject, None) {
                 Ok(()) => Ok(partition.low_watermark),
-                // What was deleted stays so: all of it may be asked for again.
+                // Deletion is idempotent, so the whole call can be retried.
                 Err(error) if error.is_retriable() => return Err(error),
                 Err(error) => Err(error),
             };
@@ -486,8 +487,8 @@ impl Admin {
         self.retry(call, may_repeat).await
     }
 
-    /// Makes a call that changes something, and repeats it while a broker refuses it with a
-    /// retriable code, or none can be reached.
+    /// Makes a call that changes state, and retries it while a broker rejects it with a retriable
+    /// code or none is reachable.
     pub(super) async fn change<T, F: Future<Output = Result<T, CallError>>>(
         &self,
         call: impl Fn() -> F,
@@ -556,7 +557,7 @@ impl Admin {
                 return Err(error);
             }
             reactor.sleep(pause).await;
-            // If it fails, the next attempt says why.
+            // If the refresh fails, the next attempt reports the cause.
             let _ = self.client.refresh().await;
         }
     }
@@ -617,7 +618,7 @@ pub(super) fn millis(duration: Duration) -> i32 {
 }
 
 impl TopicResult {
-    /// What a broker says of one topic, with its id if all is well.
+    /// Converts a broker's result for one topic, which has the topic's ID on success.
     pub(super) fn of(
         name: String,
         error_code: i16,
@@ -632,7 +633,8 @@ impl TopicResult {
     }
 }
 
-/// An error if the broker that answered is not the controller any more: then another one is asked.
+/// Returns an error if the responding broker is no longer the controller, so that the call is
+/// retried on another.
 pub(super) fn check_controller(
     what: &'static str,
     mut codes: impl Iterator<Item = i16>,
@@ -644,7 +646,7 @@ pub(super) fn check_controller(
     }
 }
 
-/// The answers in the order in which was asked; one that is missing is an error of its own.
+/// Sorts the results into request order. A missing result becomes an error.
 pub(super) fn in_order<'a>(
     names: impl Iterator<Item = &'a str>,
     mut answers: BTreeMap<String, TopicResult>,

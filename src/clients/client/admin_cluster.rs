@@ -30,7 +30,7 @@ pub const COPY_HOLD_TAG: i32 = 10_001;
 /// Marks the entry of a degraded broker in a DescribeCluster response.
 pub const DEGRADED_TAG: i32 = 10_000;
 
-/// What a broker says about itself in those tags.
+/// The state that a broker reports in those tags.
 #[derive(Clone, Copy)]
 pub struct BrokerFlags {
     /// A log directory is full or has stalled.

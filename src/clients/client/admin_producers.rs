@@ -10,23 +10,23 @@ use super::admin::{Admin, leader_of, topic_name};
 use super::error::CallError;
 use super::released::ClientError;
 
-/// What a partition's leader remembers of a producer.
+/// A producer's state on a partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerView {
     pub producer_id: i64,
     pub producer_epoch: i32,
-    /// Of the last record that it wrote.
+    /// The sequence of the producer's last record.
     pub last_sequence: i32,
-    /// Of its last batch, milliseconds since the epoch.
+    /// The timestamp of its last batch, in milliseconds since the epoch.
     pub last_timestamp_ms: i64,
-    /// Of the transaction coordinator that wrote the last marker; `None` where there was none.
+    /// The epoch of the transaction coordinator that wrote the last marker, if any.
     pub coordinator_epoch: Option<i32>,
     /// Where its open transaction begins; `None` when none is open.
     pub current_txn_start_offset: Option<Offset>,
 }
 
 impl Admin {
-    /// The producers of a partition, by rising id.
+    /// Returns the producers of a partition, sorted by ID.
     pub async fn describe_producers(
         &self,
         topic: &str,

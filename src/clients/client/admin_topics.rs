@@ -1,4 +1,4 @@
-//! Partitions added, topics deleted by id, log directories described.
+//! Adds partitions, deletes topics by ID and describes log directories.
 
 use std::collections::BTreeMap;
 
@@ -19,17 +19,17 @@ use super::released::{ClientError, LogDirView};
 /// A partition's log in a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaView {
-    /// Of its records, bytes.
+    /// The size of its records, in bytes.
     pub size: u64,
-    /// How far it is behind.
+    /// How many offsets the log lags.
     pub offset_lag: Offset,
-    /// It is on its way into this directory, and not yet the partition's.
+    /// The log is being moved into this directory, and is not yet the partition's current log.
     pub is_future: bool,
 }
 
 impl Admin {
-    /// Gives each of these topics so many partitions, those that it has included; one result each,
-    /// in the order of the arguments. The brokers choose where the new ones are.
+    /// Raises each topic to the given total number of partitions. Returns one result per topic, in
+    /// order. The brokers choose the replicas of the new partitions.
     pub async fn create_partitions(
         &self,
         topics: &[(&str, i32)],
@@ -70,7 +70,7 @@ impl Admin {
         let answers = response.results.into_iter().map(|topic| {
             let name = topic.name.0.to_string();
             let message = topic.error_message.as_deref();
-            // The answer does not say the id.
+            // The response does not include the ID.
             let topic_id = TopicId::ZERO;
             (
                 name.clone(),
@@ -83,8 +83,8 @@ impl Admin {
         ))
     }
 
-    /// Deletes topics by their ids; one result each, in the order of the arguments, by name where
-    /// the broker says it and by id where not.
+    /// Deletes topics by ID. Returns one result per topic, in order. A result has the topic's name
+    /// if the broker returns it, and otherwise its ID.
     pub async fn delete_topics_by_id(
         &self,
         topic_ids: &[TopicId],

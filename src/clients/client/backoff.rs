@@ -25,7 +25,7 @@ impl Backoff {
         }
     }
 
-    /// After a success.
+    /// Restarts the backoff after a success.
     pub fn reset(&mut self) {
         self.attempts = 0;
     }

@@ -1,4 +1,4 @@
-//! What we know of the cluster: an immutable picture, replaced at each refresh.
+//! An immutable view of the cluster, replaced at each refresh.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -80,7 +80,7 @@ pub struct ClusterView {
 }
 
 impl ClusterView {
-    /// The picture after a response; topics that it does not mention stay as they were known.
+    /// Returns the view after a response. Topics that the response omits are unchanged.
     pub(super) fn updated(&self, response: &MetadataResponse) -> ClusterView {
         let mut topics = self.topics.clone();
         for topic in &response.topics {

@@ -15,12 +15,12 @@ use super::connection::Connection;
 use super::error::CallError;
 use super::released::ClientError;
 
-/// What has settings.
+/// A resource that has settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigTarget {
     Topic(String),
     Broker(NodeId),
-    /// What is set for all brokers.
+    /// The cluster-wide broker defaults.
     AllBrokers,
 }
 
@@ -69,16 +69,16 @@ pub struct ConfigEntry {
     pub name: String,
     /// `None`: not set, or never shown.
     pub value: Option<String>,
-    /// `None`: one that this client does not know.
+    /// `None` for a source that this client does not know.
     pub source: Option<ConfigSource>,
     pub is_read_only: bool,
     pub is_sensitive: bool,
-    /// What is set of it, the one that counts first.
+    /// All values that are set for the key, in order of precedence.
     pub synonyms: Vec<ConfigSynonym>,
     pub documentation: Option<String>,
 }
 
-/// What is set under a name, somewhere.
+/// The value that one source gives to one key name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
     pub name: String,
@@ -86,15 +86,15 @@ pub struct ConfigSynonym {
     pub source: Option<ConfigSource>,
 }
 
-/// What happens with a key.
+/// An operation on a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigEdit {
     Set(String),
-    /// Its default again.
+    /// Reverts the key to its default.
     Delete,
-    /// To a list.
+    /// Adds to a list.
     Append(String),
-    /// From a list.
+    /// Removes from a list.
     Subtract(String),
 }
 
@@ -111,7 +111,8 @@ impl ConfigEdit {
 }
 
 impl Admin {
-    /// The settings of a topic or broker, by name; `names` says which, `None`: all.
+    /// Returns the settings of a topic or broker, sorted by name. `names` selects keys, and `None`
+    /// selects all.
     pub async fn describe_configs(
         &self,
         target: &ConfigTarget,
@@ -172,7 +173,7 @@ impl Admin {
         Ok(entries)
     }
 
-    /// Changes settings of a topic or broker: all of them, or with an error none.
+    /// Changes settings of a topic or broker atomically: after an error, none has changed.
     pub async fn alter_configs(
         &self,
         target: &ConfigTarget,
@@ -231,7 +232,7 @@ impl Admin {
         Ok(())
     }
 
-    /// A broker answers for itself alone; for the rest any of them does.
+    /// Only a broker itself can serve its own settings; any broker serves the other resources.
     async fn connection_for(&self, target: &AnyTarget) -> Result<Connection, CallError> {
         match target {
             AnyTarget::Base(ConfigTarget::Broker(id)) => self.client.connection(*id).await,

@@ -1,4 +1,4 @@
-//! One socket to one broker: pipelined requests, answers in order.
+//! One socket to one broker, with pipelined requests and in-order responses.
 
 mod authentication;
 mod liveness;
@@ -45,7 +45,7 @@ const RESPONSE_SIZE_MAX: usize = 128 << 20;
 const READ_SIZE_MAX: usize = 1 << 20;
 const READ_SIZE_MIN: usize = 64 << 10;
 
-/// Where the error code of an ApiVersions response stands: behind the correlation id.
+/// The position of the error code in an ApiVersions response, after the correlation ID.
 const API_VERSIONS_ERROR_POSITION: usize = 4;
 
 /// A connection after its handshake. Clones share it; it closes when the last one is dropped.
@@ -54,7 +54,8 @@ pub struct Connection {
     handle: Rc<Handle>,
 }
 
-/// Closes the connection when the user's last clone goes, while its tasks still hold [`Shared`].
+/// Closes the connection when the user's last clone is dropped, although its tasks still hold
+/// [`Shared`].
 struct Handle {
     shared: Rc<Shared>,
     versions: Vec<(Api, Versions)>,
@@ -87,7 +88,7 @@ struct Shared {
 struct State {
     next_correlation_id: i32,
     outgoing: VecDeque<Outgoing>,
-    /// In the order of sending, which is that of the answers.
+    /// In the order of sending, which is also that of the responses.
     in_flight: VecDeque<InFlight>,
     /// How many requests at the end of `in_flight` are still in `outgoing`.
     unwritten_count: usize,
@@ -106,7 +107,7 @@ struct State {
 
 struct Outgoing {
     pieces: Vec<Bytes>,
-    /// For a request without an answer: told when it is written.
+    /// For a request without a response: notified when the request is written.
     written: Option<OneshotSender<()>>,
 }
 
@@ -120,8 +121,8 @@ struct InFlight {
 }
 
 impl Connection {
-    /// Connects to the first of the host's addresses that answers and asks for its API versions.
-    /// The connection is plaintext and unauthenticated.
+    /// Connects to the first of the host's addresses that accepts a connection, and asks for its
+    /// API versions. The connection is plaintext and unauthenticated.
     pub async fn open(
         reactor: &Reactor,
         address: &BrokerAddress,
@@ -262,7 +263,7 @@ impl Connection {
         Arc::clone(&self.handle.shared.peer)
     }
 
-    /// Why the connection has ended; `None` while it lives.
+    /// Returns why the connection has ended, or `None` while it is open.
     pub fn ended(&self) -> Option<ClientError> {
         self.end_reason().map(ClientError::from)
     }
@@ -320,12 +321,12 @@ impl Connection {
         self.common_version(Api::of::<R>(), max.min(R::VERSIONS.max))
     }
 
-    /// That the broker has no version of an API in which what is to be said can be said.
+    /// Returns the error for a broker that has no version of `api` that can express the request.
     pub(super) fn lacks(&self, api: Api) -> CallError {
         CallError::unsupported_api(self.peer(), api)
     }
 
-    /// Sends a request and waits for its answer, within `request.timeout.ms`. Waits for a free
+    /// Sends a request and waits for its response, within `request.timeout.ms`. Waits for a free
     /// slot first when `max.in.flight.requests.per.connection` are under way.
     pub async fn call<R: Request>(
         &self,
@@ -372,7 +373,7 @@ impl Connection {
         self.decode::<R>(version, answer.await?)
     }
 
-    /// Decodes what an [`Answer`] gave. Bytes that are not a response end the connection.
+    /// Decodes the frame from an [`Answer`]. A malformed response ends the connection.
     pub(super) fn decode<R: Request>(
         &self,
         version: i16,
@@ -409,7 +410,7 @@ impl Connection {
         self.handle.shared.send(slot, api, timeout, encode)
     }
 
-    /// Queues a request that has no answer (Produce with acks=0); completes when it is written.
+    /// Queues a request that has no response (Produce with acks=0); completes when it is written.
     pub(super) fn send_unanswered(
         &self,
         encode: Encode<'_>,
@@ -420,8 +421,9 @@ impl Connection {
         Ok(receiver)
     }
 
-    /// Whether a request without an answer is written. If that takes longer than `timeout` the
-    /// connection ends: nobody says so where the broker is gone without a word.
+    /// Waits until a request without a response is written, and returns whether it was. Ends the
+    /// connection after `timeout`, because nothing else would detect a broker that has vanished
+    /// silently.
     pub(super) async fn is_written(&self, request: OneshotReceiver<()>, timeout: Duration) -> bool {
         let shared = &self.handle.shared;
         match shared.reactor.timeout(timeout, request).await {
@@ -597,7 +599,7 @@ impl Shared {
     }
 }
 
-/// The answer to one request, still encoded.
+/// The pending response to one request, still encoded.
 pub(super) struct Answer {
     receiver: OneshotReceiver<Result<Bytes, CallError>>,
 }
@@ -672,8 +674,8 @@ async fn write_loop(shared: Rc<Shared>, mut writer: Writer) {
     }
 }
 
-/// Ends the connection when its oldest request has missed its deadline. Runs while something is in
-/// flight; the deadlines behind the oldest cannot matter, since answers come in order.
+/// Ends the connection when its oldest request misses its deadline. Runs while a request is in
+/// flight. Later deadlines cannot matter, because responses arrive in order.
 async fn watch_deadlines(shared: Rc<Shared>) {
     loop {
         let now = shared.reactor.now();
@@ -691,8 +693,8 @@ async fn watch_deadlines(shared: Rc<Shared>) {
             shared.reactor.sleep(deadline - now).await;
             continue;
         }
-        // What is under way would come behind its own repetition, which then is stored twice where
-        // the broker could not know it.
+        // Discard unsent data. It could arrive after its own retry, and be stored twice if the
+        // broker cannot detect the duplicate.
         shared.closer.abort();
         let peer = Arc::clone(&shared.peer);
         shared.end(CallError::request_timeout(peer, api, timeout));
@@ -700,8 +702,8 @@ async fn watch_deadlines(shared: Rc<Shared>) {
     }
 }
 
-/// Asks for the broker's versions in our newest version, and if that is too new for it in the one
-/// that its refusal names (KIP-511).
+/// Requests the broker's API versions with the client's newest ApiVersions version. If the broker
+/// rejects that, retries with the version that it names (KIP-511).
 async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, CallError> {
     let api = Api::ApiVersions;
     let mut version = api.row().decoded.max;
@@ -720,7 +722,7 @@ async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, CallError
             let peer = Arc::clone(&shared.peer);
             return Err(CallError::unsupported_api(peer, api));
         }
-        // The refusal is in version 0, whatever was asked.
+        // The rejection is encoded in version 0, whatever version was requested.
         let refusal = shared.decode::<ApiVersionsRequest>(0, frame)?;
         let known = refusal
             .api_keys

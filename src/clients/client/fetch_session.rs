@@ -14,9 +14,9 @@ pub(super) const NO_SESSION: i32 = 0;
 #[derive(Debug)]
 pub struct FetchSession<K, P, R = ()> {
     id: i32,
-    /// Of the next request.
+    /// The epoch of the next request.
     epoch: i32,
-    /// What the broker reads for the last request.
+    /// The partitions that the broker reads for the last request.
     partitions: BTreeMap<K, (P, R)>,
 }
 

@@ -1,13 +1,13 @@
 //! Our own Kafka client, on [`ringlog_runtime::io`]: bench, the command line and other brokers use
 //! it.
 //!
-//! Everything lives on one shard: handles are cheap clones around an `Rc`, and a connection has a
-//! reading and a writing task there. Dropping the last handle of a thing ends its tasks.
+//! Everything runs on one shard. Handles are cheap clones of an `Rc`, and each connection has a
+//! reader task and a writer task. Dropping the last handle of an object ends its tasks.
 //!
 //! | type | what it is |
 //! |---|---|
-//! | [`Connection`] | pipelined requests over one socket, answered in order, with a deadline each |
-//! | [`Client`] | which broker leads what: metadata cache, refresh, connections |
+//! | [`Connection`] | pipelined requests over one socket, with in-order responses and deadlines |
+//! | [`Client`] | partition leaders: metadata cache, refresh, connections |
 //! | [`Producer`], [`TopicProducer`] | batches records; idempotent by default; transactions |
 //! | [`Fetcher`] | batches of assigned partitions, by long poll |
 //! | [`Consumer`] | records of assigned or subscribed partitions; groups and commits |
@@ -18,12 +18,12 @@
 //! | [`ClientSecurity`] | TLS and SASL settings |
 //!
 //! # Non-obvious
-//! - **Invariant: a response goes to the oldest request in flight**, and its correlation id must be
-//!   that request's; anything else ends the connection, since nothing behind it can be trusted.
-//! - A request that misses its deadline ends its connection too: the answers behind it could not be
-//!   told apart from it otherwise.
-//! - Long polls and produce requests must not share a connection (answers come in order), so each
-//!   [`Producer`] and each [`Fetcher`] opens its own, one a broker.
+//! - **Invariant: a response goes to the oldest request in flight**, and must have that request's
+//!   correlation ID. Anything else ends the connection, because no later data can be trusted.
+//! - A request that misses its deadline also ends its connection, because its late response could
+//!   be confused with later ones.
+//! - Long polls and produce requests must not share a connection (responses arrive in order), so
+//!   each [`Producer`] and each [`Fetcher`] opens its own, one per broker.
 
 mod admin;
 mod admin_balance;

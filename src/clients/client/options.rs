@@ -1,4 +1,4 @@
-//! What a client is opened with. Names and defaults are Kafka's.
+//! The options of a client, with Kafka's names and defaults.
 
 use std::time::Duration;
 
@@ -9,14 +9,15 @@ pub struct ClientOptions {
     pub bootstrap_servers: Vec<String>,
     /// `client.id`
     pub client_id: String,
-    /// `request.timeout.ms`: from sending a request to its answer, the long poll not counted.
+    /// `request.timeout.ms`: the time from sending a request to its response, excluding a long
+    /// poll's wait.
     pub request_timeout: Duration,
     /// `socket.connection.setup.timeout.ms`, for one address.
     pub connect_timeout: Duration,
     /// `metadata.max.age.ms`
     pub metadata_max_age: Duration,
-    /// `max.block.ms` and `default.api.timeout.ms`: the longest wait for metadata or room, and for
-    /// an admin call with all its attempts.
+    /// `max.block.ms` and `default.api.timeout.ms`: the longest wait for metadata or buffer space,
+    /// and for an admin call with all its attempts.
     pub api_timeout: Duration,
     /// `retry.backoff.ms`
     pub retry_backoff: Duration,

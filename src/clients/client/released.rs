@@ -41,7 +41,7 @@ pub enum ClientError {
         api: ApiKey,
         timeout: Duration,
     },
-    /// The broker and we have no version of this API in common.
+    /// The broker and the client have no version of this API in common.
     UnsupportedApi {
         peer: Arc<str>,
         api: ApiKey,
@@ -65,7 +65,7 @@ pub enum ClientError {
         partition: i32,
         count: usize,
     },
-    /// The last reason is why it was not delivered earlier.
+    /// `reason` is the latest obstacle to the delivery.
     DeliveryTimeout {
         timeout: Duration,
         reason: Arc<str>,
@@ -75,7 +75,7 @@ pub enum ClientError {
         size: usize,
         max: usize,
     },
-    /// A fetched batch that is damaged.
+    /// A fetched batch is corrupt.
     Corrupt {
         subject: Arc<str>,
         reason: Arc<str>,
@@ -266,9 +266,9 @@ pub struct LogDirView {
     pub path: String,
     /// [`ErrorCode::KafkaStorageError`] when it is offline; then nothing else is known of it.
     pub error: ErrorCode,
-    /// Of its file system; `None` from a broker older than DescribeLogDirs version 4.
+    /// The size of its file system; `None` from a broker older than DescribeLogDirs version 4.
     pub total_bytes: Option<u64>,
-    /// What is left of that for a broker.
+    /// The free space that the broker can use.
     pub usable_bytes: Option<u64>,
     pub replicas: BTreeMap<TopicPartition, ReplicaView>,
 }

@@ -1,4 +1,4 @@
-//! Which broker leads what, and connections to it.
+//! Tracks the partitions' leaders, and the connections to them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -45,17 +45,17 @@ struct Inner {
     /// Goes up with each refresh.
     generation: Cell<u64>,
     refreshed_at: Cell<Monotonic>,
-    /// After failed refreshes: an old view is not renewed before.
+    /// After a failed refresh, an outdated view is not renewed before this time.
     renew_at: Cell<Monotonic>,
     renew_backoff: RefCell<Backoff>,
-    /// Topics that somebody works with: each refresh asks for all of them. With how many calls have
-    /// asked for each and not given up.
+    /// The topics in use, all of which each refresh requests. The value counts the calls that have
+    /// asked for the topic and not given up.
     wanted: RefCell<BTreeMap<Arc<str>, u64>>,
     is_refreshing: Cell<bool>,
     /// How the last refresh ended.
     last_refresh: RefCell<Result<(), CallError>>,
     refreshed: Notify,
-    /// For metadata, and for admin calls that any broker answers.
+    /// For metadata, and for admin calls that any broker can serve.
     any: RefCell<Option<Connection>>,
     by_node: RefCell<BTreeMap<NodeId, Connection>>,
     /// The peer of the latest `any` connection. The next one tries it last.
@@ -69,7 +69,7 @@ struct Inner {
 impl Client {
     /// Reaches one of the bootstrap servers over plaintext and learns the brokers.
     ///
-    /// [`ClientError::Unreachable`] names the last reason when none of them answers.
+    /// [`ClientError::Unreachable`] names the last reason when none of them responds.
     pub async fn connect(reactor: &Reactor, options: ClientOptions) -> Result<Client, ClientError> {
         Client::with_security(reactor, options, ClientSecurity::default()).await
     }
@@ -162,7 +162,7 @@ impl Client {
         &self.inner.security
     }
 
-    /// What is known now, without asking.
+    /// Returns the cached view, without sending a request.
     pub fn view(&self) -> Rc<ClusterView> {
         Rc::clone(&self.inner.view.borrow())
     }
@@ -172,7 +172,7 @@ impl Client {
         self.inner.generation.get()
     }
 
-    /// Completes after the next refresh, whoever causes it.
+    /// Returns a signal that is notified after each refresh, whatever its cause.
     pub(super) fn refreshed(&self) -> Notify {
         self.inner.refreshed.clone()
     }
@@ -191,7 +191,7 @@ impl Client {
         Ok(self.view())
     }
 
-    /// Waits until no broker has answered for `patience`; returns the last reason. Returns an
+    /// Waits until no broker has responded for `patience`; returns the last reason. Returns an
     /// authentication failure at once.
     pub async fn lost(&self, patience: Duration) -> ClientError {
         loop {
@@ -205,9 +205,9 @@ impl Client {
                 Err(error) if error.is_authentication_failure() => return error.into(),
                 Err(_) => {}
             }
-            // Who reads or writes may have its broker back without asking for metadata again.
+            // A fetcher or producer may reach its broker again without refreshing the metadata.
             let found = self.inner.reactor.timeout(patience, self.found()).await;
-            // The time may have passed while this shard was busy, and asked nobody.
+            // The time may have passed while this shard was busy and sent no request.
             if found.is_none()
                 && let Err(error) = self.refresh_view().await
             {
@@ -216,7 +216,7 @@ impl Client {
         }
     }
 
-    /// Asks for metadata until a broker answers.
+    /// Asks for metadata until a broker responds.
     pub async fn found(&self) {
         let mut backoff = self.reconnect_backoff();
         while self.refresh_view().await.is_err() {
@@ -225,8 +225,8 @@ impl Client {
         }
     }
 
-    /// As [`Client::topic`]. When the picture has no such partition it is taken anew, once: the
-    /// partition may have been added since.
+    /// Like [`Client::topic`], but refreshes once if the view lacks the partition, which may have
+    /// been added since.
     pub(super) async fn topic_with(
         &self,
         name: &str,
@@ -294,9 +294,9 @@ impl Client {
         self.inner.generation.set(self.inner.generation.get() + 1);
     }
 
-    /// Refreshes in the background when the view is older than `metadata.max.age.ms`, with a pause
-    /// after each failure (as Kafka's `Metadata.timeToNextUpdate`): who asks is woken by its end,
-    /// and asks again.
+    /// Refreshes in the background if the view is older than `metadata.max.age.ms`. It pauses after
+    /// each failure (like Kafka's `Metadata.timeToNextUpdate`), because the end of a refresh wakes
+    /// the callers, which call this again.
     pub(super) fn refresh_if_old(&self) {
         let now = self.inner.reactor.now();
         let age = now - self.inner.refreshed_at.get();
@@ -340,7 +340,7 @@ impl Client {
     async fn wait_for_topic(&self, name: &str, may_appear: bool) -> Result<TopicView, CallError> {
         let deadline = self.inner.reactor.now() + self.inner.options.api_timeout;
         let mut backoff = self.retry_backoff();
-        // An error may have gone since: nobody else need have asked.
+        // A cached error may be outdated, because no other caller need have refreshed it.
         let is_usable = |topic: &TopicView| !topic.error.is_error();
         let is_known = self.view().topics.get(name).is_some_and(is_usable);
         let mut must_refresh = self.want(name) || !is_known;
@@ -386,7 +386,7 @@ impl Client {
         *count == 1
     }
 
-    /// Takes one [`Client::want`] back.
+    /// Undoes one [`Client::want`].
     fn give_up(&self, name: &str) {
         let mut wanted = self.inner.wanted.borrow_mut();
         let count = wanted.get_mut(name).expect("it was wanted");
@@ -397,7 +397,7 @@ impl Client {
     }
 
     /// Returns a shared connection to one broker, for short calls. A failure to connect is
-    /// [`ClientError::Unreachable`], which tells the caller that its request was not sent.
+    /// [`ClientError::Unreachable`], which means that the request was not sent.
     pub(super) async fn connection(&self, node: NodeId) -> Result<Connection, CallError> {
         let _turn = self.permit_to_open(Some(node)).await;
         if let Some(known) = self.inner.by_node.borrow().get(&node)

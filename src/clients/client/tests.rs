@@ -1,5 +1,5 @@
-//! The client against a broker whose faults are scripted, over the simulated network: what is
-//! asserted is what came over the wire and what the user got.
+//! Tests the client against a broker with scripted faults, over the simulated network. They assert
+//! on the requests sent and on the results that the application gets.
 
 mod authentication;
 mod cluster;

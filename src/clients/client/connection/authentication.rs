@@ -36,7 +36,7 @@ const KDC_TIME_MAX: Duration = Duration::from_secs(5);
 /// The SASL state of a connection.
 #[derive(Default)]
 pub(super) struct Session {
-    /// Of SaslAuthenticate.
+    /// The version of SaslAuthenticate.
     version: i16,
     /// The first request after this time starts a re-authentication.
     renew_at: Option<Monotonic>,

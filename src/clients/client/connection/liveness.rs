@@ -1,4 +1,4 @@
-//! Lets a long-lived connection tell a slow peer from a silent one.
+//! Lets a long-lived connection distinguish a slow peer from a silent one.
 
 use ringlog_base::types::Monotonic;
 

@@ -24,7 +24,7 @@ use crate::client::coordinator::Coordinator;
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 
-/// Tells the coordinator to keep a static member's partitions until its session expires.
+/// Makes the coordinator keep a static member's partitions until its session expires.
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The first version with regular expressions.

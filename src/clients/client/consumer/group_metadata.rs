@@ -1,4 +1,4 @@
-//! What a transactional producer needs to commit a consumer's offsets.
+//! The group metadata that a transactional producer needs to commit a consumer's offsets.
 
 use ringlog_base::protocol::StrBytes;
 

@@ -1,4 +1,4 @@
-//! The callbacks that tell an application about changes to its assignment.
+//! The callbacks that notify an application of changes to its assignment.
 
 use std::pin::Pin;
 

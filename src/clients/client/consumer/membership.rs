@@ -21,7 +21,7 @@ pub(super) trait Protocol {
     /// Joins the group and follows its rebalances. May be dropped at any point.
     async fn participate(&mut self, coordinator: &Coordinator) -> Exit;
 
-    /// Tells the coordinator that this member is leaving.
+    /// Notifies the coordinator that this member is leaving.
     async fn leave(&mut self, coordinator: &Coordinator) -> Result<(), ConsumerError>;
 }
 

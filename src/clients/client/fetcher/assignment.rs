@@ -1,4 +1,4 @@
-//! Where each assigned partition stands.
+//! The fetch state of each assigned partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use ringlog_base::types::{Monotonic, Offset, TopicId, TopicPartition};
 use super::poll::Wanted;
 use crate::client::backoff::Backoff;
 
-/// The partitions of a fetcher. Each assignment has a number, so that the answer to an older one
-/// is not taken for it.
+/// The partitions of a fetcher. Each assignment has a number, so that a response for an older one
+/// is not mistaken for it.
 #[derive(Default)]
 pub(super) struct Assignment {
     pub(super) partitions: BTreeMap<TopicPartition, Assigned>,
@@ -23,13 +23,13 @@ pub(super) struct Assignment {
 /// One partition.
 pub(super) struct Assigned {
     pub(super) number: u64,
-    /// Of the topic that the position is in; [`TopicId::ZERO`] from old brokers.
+    /// The ID of the topic that the position belongs to; [`TopicId::ZERO`] with old brokers.
     topic_id: TopicId,
     pub(super) position: Offset,
-    /// Not polled before.
+    /// The partition is not fetched before this time.
     pub(super) retry_at: Monotonic,
     pub(super) backoff: Backoff,
-    /// Since when every answer was a refusal.
+    /// Since when every fetch of the partition has been rejected.
     pub(super) refused_since: Option<Monotonic>,
     /// A new position is being looked up.
     pub(super) is_resetting: bool,
@@ -38,7 +38,7 @@ pub(super) struct Assigned {
 }
 
 impl Assigned {
-    /// Whether the topic, which has this id now, was deleted and made anew since.
+    /// Returns whether the topic, which now has this ID, was deleted and recreated.
     pub(super) fn is_in_another(&self, topic_id: TopicId) -> bool {
         let is_known = self.topic_id != TopicId::ZERO && topic_id != TopicId::ZERO;
         is_known && self.topic_id != topic_id
@@ -79,8 +79,8 @@ impl Assignment {
         (assigned.number == number).then_some(assigned)
     }
 
-    /// Whether an answer to this is news. It is not when another broker, which leads the partition
-    /// by now, was asked for the same and was faster.
+    /// Returns whether a response for this partition is still needed. It is not if, for example, a
+    /// new leader was asked for the same offset and responded first.
     pub(super) fn awaits(&self, part: &Wanted) -> bool {
         self.partitions
             .get(&part.partition)
@@ -91,7 +91,7 @@ impl Assignment {
             })
     }
 
-    /// All partitions, beginning with another one at each call.
+    /// Returns all partitions, rotated by one at each call.
     pub(super) fn in_turn(&mut self) -> Vec<TopicPartition> {
         let mut all: Vec<TopicPartition> = self.partitions.keys().cloned().collect();
         if !all.is_empty() {

@@ -1,4 +1,4 @@
-//! What a poll brought for one partition.
+//! The result of a fetch for one partition.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -14,8 +14,8 @@ use ringlog_base::types::{Offset, PartitionIndex, ProducerId, TopicPartition};
 use crate::client::error::CallError;
 use crate::client::released::ClientError;
 
-/// Whole batches of one partition. Without batches it says that the end was reached: once for each
-/// time that the position catches up with it.
+/// Whole batches of one partition. A result without batches signals the end of the log, once each
+/// time that the position reaches it.
 #[derive(Clone, Debug)]
 pub struct FetchedPartition {
     pub topic: Arc<str>,
@@ -24,18 +24,18 @@ pub struct FetchedPartition {
     pub fetch_offset: Offset,
     /// The offset after the last batch.
     pub next_offset: Offset,
-    /// How far could be read when the broker answered: the high watermark, or the last stable
-    /// offset where only committed records are read. At or below `next_offset` at the end.
+    /// The readable end when the broker responded: the high watermark, or the last stable offset
+    /// for `read_committed`. At the end of the log, it is at or below `next_offset`.
     pub end_offset: Offset,
     /// -1 while the leader of a tiered partition has not read it from the remote store.
     pub log_start_offset: Offset,
-    /// The batches as they lie in the log.
+    /// The batches as stored in the log.
     pub records: Bytes,
-    /// Transactions whose records are not given out, by rising offset of their first record.
+    /// The transactions whose records are skipped, sorted by first offset.
     pub(super) aborted: Vec<Aborted>,
 }
 
-/// A transaction that came to nothing: what its producer wrote from there to the next marker.
+/// An aborted transaction: its producer's records from `first_offset` to the next marker.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Aborted {
     pub(super) producer_id: ProducerId,
@@ -63,7 +63,7 @@ impl FetchedPartition {
         (fetched, error)
     }
 
-    /// Whether nothing more was in the log when the broker answered.
+    /// Returns whether the log had no more records when the broker responded.
     pub fn is_end(&self) -> bool {
         self.next_offset >= self.end_offset
     }
@@ -108,8 +108,8 @@ impl FetchedPartition {
             .collect()
     }
 
-    /// Cuts `records` behind the last sound batch and takes `next_offset` from it. Returns what is
-    /// wrong there, if anything but that the rest of a batch is missing.
+    /// Truncates `records` after the last valid batch, and sets `next_offset` from it. Returns the
+    /// error at that position, unless it is only a partial batch.
     pub(super) fn cut(&mut self, crc_check: CrcCheck) -> Option<CallError> {
         let given = self.records.len();
         let mut batches = BatchIter::new(&self.records, crc_check);
@@ -118,7 +118,7 @@ impl FetchedPartition {
             next_offset = batch.next_offset();
         }
         let (size, end) = (batches.position(), batches.end());
-        // A log that does not lead on would be asked for the same for ever.
+        // Batches that do not advance the position would be fetched again for ever.
         if size > 0 && next_offset <= self.fetch_offset {
             self.records.clear();
             let reason = format!("the fetched batches end at offset {next_offset}");
@@ -146,11 +146,11 @@ impl FetchedPartition {
     }
 }
 
-/// Tells the batches of aborted transactions from others, as Kafka's `CompletedFetch`.
+/// Identifies the batches of aborted transactions, like Kafka's `CompletedFetch`.
 struct Transactions<'a> {
-    /// Aborted ones that begin behind the last batch.
+    /// The aborted transactions that begin after the last batch.
     coming: &'a [Aborted],
-    /// Whose transaction is an aborted one at present.
+    /// The producers whose current transaction is aborted.
     open: BTreeSet<ProducerId>,
 }
 
@@ -162,7 +162,7 @@ impl Transactions<'_> {
         }
     }
 
-    /// To be asked of each batch in turn.
+    /// Must be called for every batch, in order.
     fn is_aborted(&mut self, batch: &BatchHeader) -> bool {
         while let Some((next, others)) = self.coming.split_first()
             && next.first_offset <= batch.last_offset()
@@ -171,7 +171,7 @@ impl Transactions<'_> {
             self.coming = others;
         }
         if batch.is_control() {
-            // Of a producer in an aborted transaction this is the marker of its end.
+            // For a producer in an aborted transaction, this marker ends it.
             self.open.remove(&batch.producer_id);
             return false;
         }

@@ -1,4 +1,4 @@
-//! What the user of a fetcher holds.
+//! The public handle of a fetcher.
 
 use std::rc::Rc;
 
@@ -12,8 +12,8 @@ use crate::client::error::CallError;
 use crate::client::released::ClientError;
 use crate::client::routing::Client;
 
-/// Reads assigned partitions. Dropping it ends its polls and its sessions at the brokers, behind
-/// the drop; [`Fetcher::close`] waits for that.
+/// Reads assigned partitions. Dropping it ends its polls and its fetch sessions in the background;
+/// [`Fetcher::close`] waits for that.
 pub struct Fetcher {
     shared: Rc<Shared>,
 }
@@ -31,8 +31,8 @@ impl Fetcher {
         Fetcher { shared }
     }
 
-    /// Starts reading a partition, or moves to another position in it; what is buffered of it is
-    /// dropped. Returns the position.
+    /// Starts reading a partition, or seeks in it, and drops its buffered records. Returns the
+    /// position.
     pub async fn assign(
         &self,
         topic: &str,
@@ -67,18 +67,18 @@ impl Fetcher {
         self.shared.work.notify_all();
     }
 
-    /// Stops reading a partition; what is buffered of it is dropped.
+    /// Stops reading a partition, and drops its buffered records.
     pub fn unassign(&self, topic: &str, partition: PartitionIndex) {
         let key = TopicPartition::new(topic, partition);
         self.shared.assignment.borrow_mut().remove(&key);
         self.shared.forget(&key);
     }
 
-    /// The next batches of any partition, in the order of offsets for each. Waits as long as it
-    /// takes.
+    /// Returns the next batches of any partition, in offset order for each. Waits without a
+    /// timeout.
     ///
-    /// An error is about one partition, which is no longer assigned afterwards; what can be
-    /// repeated is, without telling.
+    /// An error concerns one partition, which is then unassigned. Retriable errors are retried
+    /// silently.
     pub async fn next(&self) -> Result<FetchedPartition, ClientError> {
         loop {
             let arrived = self.shared.arrived.notified();
@@ -101,8 +101,8 @@ impl Fetcher {
         self.shared.arrived.notified()
     }
 
-    /// Ends the polls, and the sessions at the brokers. Takes no longer than a poll under way does,
-    /// and a second more.
+    /// Ends the polls and the fetch sessions. Takes at most one second longer than a poll in
+    /// flight.
     pub async fn close(self) {
         self.close_in_place().await;
     }
@@ -111,13 +111,13 @@ impl Fetcher {
         self.shared.close_and_wait().await;
     }
 
-    /// The offset of the next poll, behind everything that is buffered.
+    /// Returns the offset of the next poll, which follows all buffered records.
     pub fn position(&self, topic: &str, partition: PartitionIndex) -> Option<Offset> {
         self.shared.assignment.borrow().position(topic, partition)
     }
 }
 
-/// The offset that a start means now, to whoever reads so.
+/// Resolves a start position to an offset, for the given isolation level.
 pub(super) async fn start_position(
     client: &Client,
     topic: &str,

@@ -1,16 +1,16 @@
-//! Reading assigned partitions: long polls, one a broker at a time, whose answers wait in a bounded
-//! queue while the next poll is under way.
+//! Reads assigned partitions with long polls, one per broker at a time. Responses wait in a bounded
+//! queue while the next poll is in flight.
 //!
 //! # Non-obvious
-//! - A broker answers with whole batches, so the first one may begin before the offset that was
-//!   asked for: [`FetchedPartition::for_each_record`] leaves those records out.
-//! - Polls are of an incremental session (KIP-227) where the broker gives one: a partition that is
-//!   not in an answer has brought nothing, and what was last told of it holds.
+//! - A broker returns whole batches, so the first one may begin before the offset that was asked
+//!   for: [`FetchedPartition::for_each_record`] leaves those records out.
+//! - Polls use an incremental fetch session (KIP-227) if the broker grants one. A partition that a
+//!   response omits has no new records, and its last reported offsets still apply.
 //! - Within a session, a fetch costs in proportion to the partitions in its response. Only a change
 //!   of the assignment or the metadata, or an error, causes a scan of all partitions.
-//! - [`Isolation::ReadCommitted`] reads up to the last stable offset. The records of aborted
-//!   transactions come all the same, with a list of these: [`FetchedPartition::for_each_record`]
-//!   leaves them out.
+//! - [`Isolation::ReadCommitted`] reads up to the last stable offset. The broker still returns the
+//!   records of aborted transactions, with a list of those transactions, and
+//!   [`FetchedPartition::for_each_record`] leaves them out.
 
 mod assignment;
 mod fetched;

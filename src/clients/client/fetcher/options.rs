@@ -1,4 +1,4 @@
-//! What a fetcher is made with. Names and defaults are Kafka's.
+//! The options of a fetcher, with Kafka's names and defaults.
 
 use std::time::Duration;
 
@@ -13,22 +13,22 @@ pub struct FetchOptions {
     pub max_wait: Duration,
     /// `fetch.min.bytes`
     pub min_bytes: i32,
-    /// `fetch.max.bytes`, of one answer; a first batch may be larger.
+    /// `fetch.max.bytes`, for one response; a first batch may be larger.
     pub max_bytes: i32,
     /// `max.partition.fetch.bytes`; a first batch may be larger.
     pub partition_max_bytes: i32,
-    /// Bytes that may wait for [`Fetcher::next`](super::Fetcher::next); polls pause above. One
-    /// answer of each broker may come on top.
+    /// Bytes that may wait for [`Fetcher::next`](super::Fetcher::next); polls pause above this. One
+    /// more response from each broker may still arrive.
     pub buffered_size_max: usize,
     /// `check.crcs`
     pub check_crcs: bool,
     /// `isolation.level`
     pub isolation: Isolation,
-    /// `auto.offset.reset`: where to go on when the position is outside the log. A topic that was
-    /// deleted and made anew is read from its beginning, unless this is [`OffsetReset::Error`].
+    /// `auto.offset.reset`: where to continue when the position is outside the log. A topic that
+    /// was deleted and recreated is read from its beginning, unless this is [`OffsetReset::Error`].
     pub reset: OffsetReset,
-    /// How long a partition may be refused without a break, with codes that may go away by
-    /// themselves, before that ends its reading. `None`: for ever.
+    /// How long a partition may fail continuously with retriable errors before its reading ends.
+    /// `None` means no limit.
     pub refusal_timeout: Option<Duration>,
 }
 
@@ -48,12 +48,12 @@ impl Default for FetchOptions {
     }
 }
 
-/// How far reads go.
+/// The isolation level, which limits how far a partition is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Isolation {
-    /// To the high watermark.
+    /// Reads up to the high watermark.
     ReadUncommitted,
-    /// To the last stable offset.
+    /// Reads up to the last stable offset.
     ReadCommitted,
 }
 
@@ -65,7 +65,7 @@ impl Isolation {
         }
     }
 
-    /// Where such reads end now.
+    /// Returns the offset lookup for the end of reads at this level.
     pub fn end(self) -> OffsetSpec {
         match self {
             Isolation::ReadUncommitted => OffsetSpec::Latest,
@@ -79,11 +79,11 @@ impl Isolation {
 pub enum OffsetReset {
     Earliest,
     Latest,
-    /// The end of the log that the position has passed: neither does what retention has deleted
-    /// end the reading, nor is all read again when the log has lost its tail. The position itself
-    /// when the log has grown past it since. Kafka has no such.
+    /// Continues at the end of the log that is nearest to the position. Retention then does not end
+    /// the reading, and a log that has lost its tail is not read again in full. The position is
+    /// kept if the log has since grown past it. Kafka has no equivalent.
     Nearest,
-    /// The user is told.
+    /// Returns an error to the application.
     Error,
 }
 
@@ -91,7 +91,7 @@ pub enum OffsetReset {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartOffset {
     Earliest,
-    /// The end of what may be read now.
+    /// The current readable end of the log.
     Latest,
     Offset(Offset),
     /// The first record with this timestamp (ms) or a later one; the end if there is none.

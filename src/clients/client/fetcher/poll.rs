@@ -1,4 +1,4 @@
-//! The task that polls, and what it does with the answers.
+//! The task that polls the brokers and handles their responses.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -25,16 +25,16 @@ use crate::client::connection::Connection;
 use crate::client::error::CallError;
 use crate::client::routing::Client;
 
-/// First version in which topics go by id alone.
+/// The first version that identifies topics only by ID.
 const TOPIC_IDS_FROM: i16 = 13;
 
-/// After so many refusals in a row a topic that the cluster does not know is given up.
+/// A topic that the cluster does not know is given up after this many consecutive rejections.
 const UNKNOWN_TOPIC_ATTEMPTS_MAX: u32 = 8;
 
-/// How long a broker has to hear that a session is over; it ends by itself some time later.
+/// The timeout for closing a session. The broker eventually evicts one that was not closed.
 const SESSION_END_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the handle of a fetcher and its task share.
+/// The state that the handle of a fetcher shares with its task.
 pub(super) struct Shared {
     pub(super) client: Client,
     reactor: Reactor,
@@ -45,13 +45,13 @@ pub(super) struct Shared {
     scanned: Cell<Option<Stamp>>,
     /// The earliest end of a partition's backoff.
     rescan_at: Cell<Option<Monotonic>>,
-    /// Answers that nobody has taken yet.
+    /// Results that the application has not taken yet.
     arrivals: RefCell<VecDeque<Arrival>>,
     buffered_size: Cell<usize>,
     pub(super) arrived: Notify,
     pub(super) work: Notify,
     is_closed: Cell<bool>,
-    /// After that, whenever one broker less is busy.
+    /// After closing, notified whenever a broker is no longer busy.
     parted: Notify,
 }
 
@@ -75,7 +75,7 @@ struct Broker {
 pub(super) struct Wanted {
     pub(super) partition: TopicPartition,
     pub(super) topic_id: TopicId,
-    /// Of the assignment.
+    /// The number of the assignment.
     pub(super) number: u64,
     pub(super) position: Offset,
 }
@@ -106,14 +106,14 @@ impl Shared {
         Some((arrival.partition, arrival.fetched))
     }
 
-    /// Drops what has arrived for a partition.
+    /// Drops the buffered results of a partition.
     pub(super) fn forget(&self, partition: &TopicPartition) {
         let mut arrivals = self.arrivals.borrow_mut();
         arrivals.retain(|arrival| arrival.partition != *partition);
         self.shrink_to(arrivals.iter().map(Arrival::size).sum());
     }
 
-    /// So much is still buffered: polls that paused go on when there is room again.
+    /// Sets the buffered size, and resumes paused polls if there is space again.
     fn shrink_to(&self, size: usize) {
         let max = self.options.buffered_size_max;
         if self.buffered_size.replace(size) >= max && size < max {
@@ -121,8 +121,8 @@ impl Shared {
         }
     }
 
-    /// Ends the sessions and the connections, in tasks of their own; those with a poll under way
-    /// behind that.
+    /// Closes the sessions and connections in separate tasks. Those with a poll in flight are
+    /// closed after it.
     pub(super) fn close(self: &Rc<Self>) {
         self.is_closed.set(true);
         for (&node, broker) in &mut *self.brokers.borrow_mut() {
@@ -147,7 +147,7 @@ impl Shared {
         }
     }
 
-    /// Tells a broker that its session is over, so that it does not keep it for nobody (as Kafka's
+    /// Closes a session on its broker, so that it does not stay there unused (like Kafka's
     /// `AbstractFetch.maybeCloseFetchSessions`).
     fn part_from(self: &Rc<Self>, node: NodeId, connection: Connection, session: Session) {
         let shared = Rc::clone(self);
@@ -183,7 +183,7 @@ impl Shared {
         }
     }
 
-    /// Starts a poll at each leader that has none; returns when to look again by itself.
+    /// Starts a poll at each leader that has none. Returns when to run again if no event occurs.
     fn step(self: &Rc<Self>, now: Monotonic) -> Option<Monotonic> {
         self.client.refresh_if_old();
         if self.buffered_size.get() >= self.options.buffered_size_max {
@@ -413,7 +413,8 @@ impl Shared {
         }
     }
 
-    /// How far may be read; brokers from before transactions do not say a last stable offset.
+    /// Returns the readable end offset. Brokers that predate transactions report no last stable
+    /// offset.
     fn end_offset(&self, data: &PartitionData) -> Offset {
         match self.options.isolation {
             Isolation::ReadCommitted if data.last_stable_offset >= 0 => data.last_stable_offset,
@@ -456,13 +457,13 @@ impl Shared {
         if is_news || !fetched.records.is_empty() {
             self.arrive(&part.partition, Ok(fetched));
         }
-        // What is sound before it was news all the same.
+        // The valid batches before the corrupt one have still been delivered.
         if let Some(error) = damage {
             self.fail(part, error);
         }
     }
 
-    /// The position is outside the log.
+    /// Handles a position that is outside the log.
     fn out_of_range(self: &Rc<Self>, part: &Wanted) {
         let reset = self.options.reset;
         if reset == OffsetReset::Error {
@@ -476,8 +477,8 @@ impl Shared {
         self.reset(part, reset);
     }
 
-    /// The position is one of a topic that is gone: of the new one nothing was read. (Kafka's
-    /// consumer keeps it, and passes over what lies before.)
+    /// Handles a position in a deleted topic, of whose successor nothing has been read. Kafka's
+    /// consumer keeps the position, and skips the records before it.
     fn start_anew(self: &Rc<Self>, part: Wanted) {
         if self.options.reset == OffsetReset::Error {
             return self.fail(&part, replaced(&part));
@@ -485,7 +486,7 @@ impl Shared {
         self.reset(part, OffsetReset::Earliest);
     }
 
-    /// Looks up a new position, and reads on from there.
+    /// Looks up a new position, and continues from there.
     fn reset(self: &Rc<Self>, part: Wanted, reset: OffsetReset) {
         if let Some(assigned) = self
             .assignment
@@ -502,7 +503,8 @@ impl Shared {
                 Ok(position) => {
                     let mut assignment = shared.assignment.borrow_mut();
                     if assignment.get(&part.partition, part.number).is_some() {
-                        // As a new one, so that no late answer to an earlier poll counts.
+                        // Use a new assignment, so that a late response to an earlier poll is
+                        // ignored.
                         let backoff = shared.client.retry_backoff();
                         let start = (part.topic_id, position);
                         assignment.insert(part.partition, start, backoff);
@@ -514,7 +516,7 @@ impl Shared {
         self.reactor.spawn(task).detach();
     }
 
-    /// Where to go on with a partition whose position is outside the log.
+    /// Returns the new position of a partition whose position is outside the log.
     async fn new_position(&self, part: &Wanted, reset: OffsetReset) -> Result<Offset, CallError> {
         if reset == OffsetReset::Latest {
             return self.look_up(part, StartOffset::Latest).await;
@@ -523,12 +525,12 @@ impl Shared {
         if reset != OffsetReset::Nearest {
             return Ok(start);
         }
-        // Since the refusal the log may have grown past the position.
+        // Since the rejection, the log may have grown past the position.
         let end = self.look_up(part, StartOffset::Latest).await?;
         Ok(part.position.min(end).max(start))
     }
 
-    /// What a start means now. As polls do, it outlasts a cluster that is gone for long.
+    /// Resolves a start position to an offset. Like a poll, it retries through a long outage.
     async fn look_up(&self, part: &Wanted, start: StartOffset) -> Result<Offset, CallError> {
         let TopicPartition { topic, partition } = &part.partition;
         let isolation = self.options.isolation;
@@ -551,7 +553,7 @@ impl Shared {
         }
     }
 
-    /// A code that may go away by itself postpones the partition, any other one ends it.
+    /// Postpones the partition after a retriable error, and ends its reading after any other.
     fn refused(&self, part: &Wanted, code: KafkaErrorCode) {
         let mut assignment = self.assignment.borrow_mut();
         let Some(assigned) = assignment.get(&part.partition, part.number) else {
@@ -595,7 +597,7 @@ impl Shared {
         self.arrived.notify_all();
     }
 
-    /// The end of a poll.
+    /// Handles the completion of a poll.
     fn polled(
         self: &Rc<Self>,
         leader: NodeId,
@@ -646,7 +648,7 @@ impl Shared {
 }
 
 impl Wanted {
-    /// For messages.
+    /// Describes the partition and its position for messages.
     fn place(&self) -> String {
         format!("{} at offset {}", self.partition, self.position)
     }
@@ -675,8 +677,9 @@ fn aborted(transactions: Option<Vec<AbortedTransaction>>) -> Vec<Aborted> {
     aborted
 }
 
-/// Asking again would give the same for ever, though the code says that one may: it is made for
-/// records on their way to a broker. As Kafka's `FetchCollector.handleInitializeErrors`.
+/// Returns a final error for a corrupt batch. The code is retriable because it is meant for
+/// produced records, but a fetch would get the same result for ever. Kafka's
+/// `FetchCollector.handleInitializeErrors` does the same.
 fn damaged(part: &Wanted) -> CallError {
     let told = "the batch is corrupt on the broker's disk; see the broker's log for the file, or \
                 resume from a later offset";
@@ -751,7 +754,7 @@ async fn poll(
     shared.polled(leader, std::mem::take(session), selection, result);
 }
 
-/// What a request says that is not wanted any more.
+/// Returns the partitions that a request removes from the session.
 fn forgotten(version: i16, plan: &Plan) -> Vec<ForgottenTopic> {
     let topics = plan.forgotten.iter().map(|(partition, id)| {
         let topic = ForgottenTopic::default().with_partitions(vec![partition.partition]);

@@ -13,34 +13,34 @@ const SESSIONS_FROM: i16 = 7;
 /// No session, and none wanted.
 const FINAL_EPOCH: i32 = -1;
 
-/// A session with one broker, or the wish for one. Used by one poll at a time.
+/// A session with one broker, which may not be established yet. One poll uses it at a time.
 #[derive(Debug, Default)]
 pub(super) struct Session {
     state: FetchSession<TopicPartition, (TopicId, Offset), Option<Told>>,
-    /// Whether its requests name topics by id; both ways may not be mixed.
+    /// Whether its requests identify topics by ID. A session must not mix IDs and names.
     names_by_id: bool,
 }
 
-/// What the broker has told last of a partition: it does not say it again.
+/// The last state that the broker reported for a partition, which it does not repeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Told {
-    /// How far could be read.
+    /// The readable end offset.
     pub(super) end_offset: Offset,
     pub(super) log_start_offset: Offset,
 }
 
-/// What a request says.
+/// The session fields and partitions of a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Plan {
     pub(super) session_id: i32,
     pub(super) session_epoch: i32,
-    /// Places of the wanted partitions that are named.
+    /// The indexes of the wanted partitions that the request lists.
     pub(super) named: Vec<usize>,
     pub(super) forgotten: Vec<(TopicPartition, TopicId)>,
 }
 
 impl Session {
-    /// What to ask for, so that the broker reads all that is wanted and nothing else.
+    /// Plans a request that makes the broker read exactly the wanted partitions.
     pub(super) fn plan(&mut self, version: i16, names_by_id: bool, wanted: &[Wanted]) -> Plan {
         if version < SESSIONS_FROM {
             return Plan {
@@ -107,7 +107,7 @@ impl Session {
         self.state.is_open()
     }
 
-    /// Takes out what is not wanted any more, and topics that were made anew.
+    /// Removes the partitions that are no longer wanted, and those of recreated topics.
     fn forget_others(&mut self, wanted: &[Wanted]) -> Vec<(TopicPartition, TopicId)> {
         let kept: BTreeSet<_> = wanted
             .iter()
@@ -119,7 +119,7 @@ impl Session {
         gone.into_iter().map(|(key, it)| (key, it.0)).collect()
     }
 
-    /// How the broker is told that nobody reads any more, if it keeps a session.
+    /// Returns the request that closes the session, if the broker has one.
     pub(super) fn end(&self) -> Option<Plan> {
         (self.state.id() != NO_SESSION).then(|| Plan {
             session_id: self.state.id(),
@@ -129,12 +129,12 @@ impl Session {
         })
     }
 
-    /// The answer to the last plan: `session_id` is the broker's.
+    /// Records the response to the last plan, with the broker's `session_id`.
     pub(super) fn answered(&mut self, session_id: i32) {
         self.state.responded(session_id);
     }
 
-    /// Whether an error of the whole answer is about the session; the next plan then opens one.
+    /// Returns whether a top-level error concerns the session. The next plan then opens a new one.
     pub(super) fn refused(&mut self, error: KafkaErrorCode) -> bool {
         self.state.rejected(error)
     }
@@ -144,12 +144,12 @@ impl Session {
         self.state.restart();
     }
 
-    /// Notes what the broker has told of a partition.
+    /// Records the state that the broker reported for a partition.
     pub(super) fn told(&mut self, partition: &TopicPartition, told: Told) {
         self.state.set_last_response(partition, Some(told));
     }
 
-    /// What holds of a partition that is not in an answer; `None` when nothing was told yet.
+    /// Returns the state of a partition that a response omits, or `None` if none was reported yet.
     pub(super) fn holds(&self, partition: &TopicPartition) -> Option<Told> {
         let told = (*self.state.last_response(partition)?)?;
         (told.end_offset >= 0).then_some(told)

@@ -17,7 +17,7 @@ use crate::client::released::{ClientError, TopicView};
 /// Only one record of each partition is needed. A first batch that is larger is still returned.
 const PARTITION_FETCH_SIZE: i32 = 16 << 10;
 
-/// Bounds the wait for a prefetch that nobody needs.
+/// Bounds the wait for a prefetch whose result is not needed.
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// A group's lag in one partition.

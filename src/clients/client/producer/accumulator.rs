@@ -1,5 +1,5 @@
-//! The deque of a partition: what waits, what is in flight, and which sequence comes next.
-//! Makes no decisions about time or brokers by itself: the sender asks and tells.
+//! A partition's queue of waiting batches, its count of batches in flight and its next sequence.
+//! The sender makes all decisions about time and brokers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -16,8 +16,8 @@ use ringlog_runtime::io::Reactor;
 use super::batch::{Batch, Number, sequence_after};
 use crate::client::backoff::Backoff;
 
-/// For so long after a batch a leader is taken to know its producer. Brokers forget one that is
-/// silent for `producer.id.expiration.ms`, by default a day.
+/// A leader is assumed to know a producer for this long after a batch. Brokers forget a producer
+/// that is idle for `producer.id.expiration.ms`, by default a day.
 const KNOWN_FOR_MIN: Duration = Duration::from_secs(60);
 
 /// For this long after a leader change, the new leader may not have applied the change yet.
@@ -65,7 +65,7 @@ pub(super) enum Readiness {
     Ready,
     /// At that time: still lingering, or backing off.
     At(Monotonic),
-    /// After the answers to what is in flight.
+    /// After the responses to the batches in flight.
     Blocked,
 }
 
@@ -74,23 +74,23 @@ pub(super) struct Queue {
     pub(super) batches: VecDeque<Batch>,
     next_number: u64,
     in_flight_count: usize,
-    /// Something failed, or will: one batch at a time until all that was sent before is
+    /// A batch has failed or will fail. Batches are sent one at a time until all earlier ones are
     /// acknowledged.
     has_failed: bool,
-    /// A sequence was lost: a new epoch before the next batch.
+    /// A sequence was lost, so the next batch needs a new epoch.
     must_restart: bool,
-    /// The leader has acknowledged something of this sequence. Before, it takes any to begin with:
-    /// the second batch, too, when it has refused the first.
+    /// The leader has acknowledged a batch of this sequence. Until then it accepts any first
+    /// sequence number, even the second batch after rejecting the first.
     is_begun: bool,
-    /// When the last batch was sent that the leader has acknowledged: after
-    /// [`KNOWN_FOR_MIN`] of silence it may have forgotten the sequence.
+    /// When the last acknowledged batch was sent. After [`KNOWN_FOR_MIN`] without a batch, the
+    /// leader may have forgotten the sequence.
     known_at: Monotonic,
-    /// What is in flight went to a topic that was deleted since: its answers say nothing of the
-    /// one that has its name now.
+    /// The batches in flight went to a topic that has since been deleted. Their responses do not
+    /// apply to the new topic of that name.
     is_outdated: bool,
-    /// A batch with a sequence was given up, and nobody knows whether the broker has it. Those
-    /// behind it that were sent may be stored, too: they keep their sequences until each has an
-    /// answer, and nothing new is sent before.
+    /// A batch with a sequence was given up, and the broker may or may not have it. Later batches
+    /// that were sent may be stored too. They keep their sequences until each has a response, and
+    /// nothing new is sent until then.
     is_unresolved: bool,
     retry_at: Monotonic,
     redirected_at: Option<Monotonic>,
@@ -98,13 +98,14 @@ pub(super) struct Queue {
     sequence: Sequence,
 }
 
-/// Under which producer id and epoch this partition sends, and where in the sequence it is.
+/// The producer ID, epoch and sequence numbers with which this partition sends.
 struct Sequence {
     id: ProducerId,
     epoch: ProducerEpoch,
-    /// Of the next batch that has none.
+    /// The sequence for the next batch that has none.
     next: i32,
-    /// Behind the last acknowledged batch, and the number of that.
+    /// The sequence after the last acknowledged batch; `acknowledged_number` is that batch's
+    /// number.
     acknowledged: i32,
     acknowledged_number: Option<Number>,
 }
@@ -237,10 +238,11 @@ impl Queue {
         (batch, bytes)
     }
 
-    /// Whether this batch in flight is the one that the broker must expect next, so that an
-    /// OUT_OF_ORDER_SEQUENCE_NUMBER for it means that the broker has lost something, or never
-    /// got one that was given up. In both cases it does not have this batch, and all that was sent
-    /// before it has an end: what waits to be sent again may be stored, and keeps its sequence.
+    /// Returns whether the broker must expect this in-flight batch next.
+    /// OUT_OF_ORDER_SEQUENCE_NUMBER then means that the broker has lost data, or never got a batch
+    /// that was given up. In both cases it lacks this batch, and all earlier ones are settled. An
+    /// earlier batch that awaits a retry rules this out, because it may be stored and keeps its
+    /// sequence.
     pub(super) fn is_next(&self, batch: &Batch) -> bool {
         let base_sequence = batch
             .producer
@@ -253,7 +255,7 @@ impl Queue {
         base_sequence == self.sequence.acknowledged || self.is_unresolved && is_alone
     }
 
-    /// A batch in flight was acknowledged.
+    /// Records the acknowledgement of a batch in flight.
     pub(super) fn acknowledge(&mut self, batch: &Batch) {
         self.in_flight_count -= 1;
         self.is_begun |= !self.is_outdated;
@@ -271,7 +273,7 @@ impl Queue {
             sequence.acknowledged = sequence_after(producer.base_sequence, batch.record_count);
             sequence.acknowledged_number = Some(batch.number);
         }
-        // A part that has found its place shows that the whole was never stored.
+        // An acknowledged part proves that the unsplit batch was never stored.
         let parts = self.batches.iter_mut();
         parts
             .take_while(|waiting| waiting.number.0 == batch.number.0)
@@ -279,14 +281,14 @@ impl Queue {
         self.resolve();
     }
 
-    /// A batch in flight is to be sent again: it goes back to its place.
+    /// Returns a batch in flight to its position in the queue, for a retry.
     pub(super) fn retry(&mut self, batch: Batch, must_restart: bool, reactor: &Reactor) {
         self.in_flight_count -= 1;
         self.has_failed = true;
         self.must_restart |= must_restart;
         let now = reactor.now();
         if self.retry_at <= now {
-            // Once for all that failed together.
+            // Back off only once for batches that failed together.
             self.retry_at = now + self.backoff.next(reactor);
         }
         self.put_back(batch);
@@ -301,7 +303,7 @@ impl Queue {
         self.put_back(batch);
     }
 
-    /// What a batch in flight was cut into is sent in its place.
+    /// Replaces a batch in flight with the parts that it was split into.
     pub(super) fn replace(&mut self, parts: [Batch; 2]) {
         self.in_flight_count -= 1;
         self.has_failed = true;
@@ -315,13 +317,14 @@ impl Queue {
         self.batches.insert(place, batch);
     }
 
-    /// What is in flight to the old leader has no answer yet, but may be stored. The new one tells
-    /// its repetition only from the last five batches: it gets nothing else before.
+    /// Batches in flight to the old leader have no response yet, but may be stored. The new leader
+    /// detects duplicates only among the last five batches, so it gets nothing else before their
+    /// retries.
     pub(super) fn leader_has_changed(&mut self) {
         self.has_failed |= self.in_flight_count > 0;
     }
 
-    /// Ends the backoff, because another broker has taken over from the leader (KIP-951).
+    /// Ends the backoff, because another broker has replaced the leader (KIP-951).
     pub(super) fn redirect(&mut self, now: Monotonic) {
         (self.retry_at, self.redirected_at) = (Monotonic::default(), Some(now));
     }
@@ -332,15 +335,16 @@ impl Queue {
         (age < EARLY_RETRY_TIME_MAX).then(|| now + (age / 2).max(EARLY_RETRY_PAUSE_MIN))
     }
 
-    /// The topic was deleted and made anew: what is in flight to the old one will fail, and nothing
-    /// may get to the new one before it. The new one takes any sequence to begin with.
+    /// Handles a topic that was deleted and recreated. Batches in flight to the old one will fail,
+    /// and no later batch may reach the new one before them. The new topic accepts any first
+    /// sequence.
     pub(super) fn topic_was_replaced(&mut self) {
         self.is_begun = false;
         self.is_outdated = self.in_flight_count > 0;
         self.has_failed |= self.is_outdated;
     }
 
-    /// A batch in flight is given up.
+    /// Gives up a batch in flight.
     pub(super) fn give_up(&mut self, batch: &Batch) {
         self.in_flight_count -= 1;
         self.has_failed = true;
@@ -348,7 +352,7 @@ impl Queue {
         self.resolve();
     }
 
-    /// The first waiting batch, if it was created at or before `limit`: it is given up.
+    /// Gives up and returns the first waiting batch, if it was created at or before `limit`.
     pub(super) fn expire(&mut self, limit: Option<Monotonic>) -> Option<Batch> {
         let batch = self
             .batches
@@ -359,8 +363,8 @@ impl Queue {
         Some(batch)
     }
 
-    /// When all that was sent has an answer or was given up: a sequence that was acknowledged to
-    /// its end has no gap, any other is left for a new epoch.
+    /// Resolves the sequence once every sent batch has a response or was given up. If it was
+    /// acknowledged to its end, it has no gap; otherwise it restarts in a new epoch.
     fn resolve(&mut self) {
         let front = self.batches.front();
         let is_settled =

@@ -1,4 +1,4 @@
-//! A batch on its way, and what its user holds of it.
+//! A batch that is being delivered, and the application's handles to its result.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -14,21 +14,22 @@ use ringlog_runtime::io::{Notify, Permit};
 
 use crate::client::released::ClientError;
 
-/// Where these stand in a sealed batch, bytes (see [`ringlog_base::batch`]).
+/// Byte positions of fields in a sealed batch (see [`ringlog_base::batch`]).
 const CRC_POSITION: usize = 17;
 const PRODUCER_POSITION: usize = 43;
 
-/// Where a record went.
+/// Where a record was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordMetadata {
     pub partition: PartitionIndex,
-    /// -1 when the broker did not say: acks=0, or a repetition of a batch it no longer remembers.
+    /// -1 if the broker did not return it: with acks=0, or for a duplicate of a batch that it no
+    /// longer remembers.
     pub offset: Offset,
-    /// What the log set as the record's time, if it did (LogAppendTime).
+    /// The timestamp that the broker assigned, if any (LogAppendTime).
     pub log_append_time: Option<Timestamp>,
 }
 
-/// A record's acknowledgement to come. May be dropped: the record is delivered all the same.
+/// A record's pending acknowledgement. Dropping it does not cancel the delivery.
 #[derive(Clone)]
 pub struct Delivery {
     status: Rc<Status>,
@@ -63,7 +64,7 @@ impl Delivery {
     }
 }
 
-/// What a broker said of a batch that it has.
+/// A broker's acknowledgement of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Acknowledged {
     pub(super) base_offset: Offset,
@@ -73,7 +74,7 @@ pub(super) struct Acknowledged {
 struct Status {
     partition: PartitionIndex,
     outcome: RefCell<Option<Outcome>>,
-    /// Also when a part of it is.
+    /// Also notified when a part of the batch is settled.
     settled: Notify,
     /// Delivery callbacks that wait for the outcome, each with the index of its record.
     callbacks: RefCell<Vec<(i32, Callback)>>,
@@ -83,7 +84,7 @@ type Callback = Box<dyn FnOnce(Result<RecordMetadata, ClientError>)>;
 
 enum Outcome {
     Settled(Result<Acknowledged, ClientError>),
-    /// It was cut in two: the records from this one on are in the second part.
+    /// The batch was split in two. The records from this index on are in the second part.
     Halved(i32, [Rc<Status>; 2]),
 }
 
@@ -119,7 +120,7 @@ impl Status {
         }
     }
 
-    /// What became of the record at `index`.
+    /// Returns the result of the record at `index`.
     fn result(&self, index: i32) -> Option<Result<RecordMetadata, ClientError>> {
         let outcome = self.outcome.borrow();
         let result = match outcome.as_ref()? {
@@ -149,27 +150,27 @@ pub struct BatchReport<'a> {
     /// The base offset (-1: not known), or why it was given up.
     pub result: Result<Offset, &'a ClientError>,
     pub record_count: i32,
-    /// Bytes as sent; 0 when it never was.
+    /// The size as sent, in bytes; 0 if the batch was never sent.
     pub size: usize,
     /// When its first record was appended.
     pub created: Monotonic,
     /// When it was sent the last time.
     pub sent: Option<Monotonic>,
-    /// When the answer was there.
+    /// When the batch was acknowledged or given up.
     pub settled: Monotonic,
 }
 
-/// The order of a partition's batches: how many were opened before, and which of its first records
-/// went into others when it was cut.
+/// Orders a partition's batches: the number of batches opened earlier, and for a part of a split
+/// batch, the index of its first record in the original.
 pub(super) type Number = (u64, i32);
 
 /// Records of one partition that travel together.
 pub(super) struct Batch {
     pub(super) number: Number,
-    /// An attempt has ended so that it may be stored.
+    /// An earlier attempt may have stored the batch.
     pub(super) is_in_doubt: bool,
-    /// Cut from one that was in doubt: its records may be stored under the whole one's sequence,
-    /// until a part before it is acknowledged.
+    /// The batch is part of one that was in doubt. Its records may be stored under the original's
+    /// sequence, until an earlier part is acknowledged.
     pub(super) may_be_stored_whole: bool,
     pub(super) created: Monotonic,
     pub(super) sent: Option<Monotonic>,
@@ -178,19 +179,19 @@ pub(super) struct Batch {
     /// Takes no more records.
     pub(super) is_closed: bool,
     pub(super) record_count: i32,
-    /// Given when it is sent first, taken back only when the partition starts a new epoch.
+    /// Assigned at the first send, and cleared only when the partition starts a new epoch.
     pub(super) producer: Option<Producer>,
     /// Why the last attempt failed.
     pub(super) last_fault: Option<Arc<str>>,
     body: Body,
     status: Rc<Status>,
-    /// Its share of buffer.memory; of a batch that was cut, the last part has it.
+    /// The batch's share of `buffer.memory`. After a split, the last part has it.
     permit: Option<Permit>,
 }
 
 enum Body {
     Open(BatchBuilder),
-    /// The producer is the one that the bytes say, which may be out of date.
+    /// With the producer that is encoded in the bytes, which may be outdated.
     Sealed(Bytes, Option<Producer>),
     /// Only while being sealed.
     Moving,
@@ -221,8 +222,8 @@ impl Batch {
         }
     }
 
-    /// Two batches with about half of the bytes each, for one that was sent and has several
-    /// records. They take its place, and its sequences.
+    /// Splits a sent batch of several records into two of about equal size. They inherit its
+    /// position and its sequences.
     pub(super) fn halve(mut self, compression: Compression) -> [Batch; 2] {
         let Body::Sealed(bytes, _) = &self.body else {
             unreachable!("it was sent");
@@ -266,7 +267,7 @@ impl Batch {
         }
     }
 
-    /// What the user of the record that was appended last holds.
+    /// Returns the delivery handle of the record that was appended last.
     pub(super) fn delivery(&mut self) -> Delivery {
         let index = self.record_count;
         self.record_count += 1;
@@ -298,7 +299,7 @@ impl Batch {
         bytes
     }
 
-    /// Tells the users; a second time is a mistake.
+    /// Reports the result to the application. It must be called only once.
     pub(super) fn settle(
         self,
         topic: &str,

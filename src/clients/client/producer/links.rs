@@ -1,4 +1,4 @@
-//! What the sender needs of the cluster: leaders, a connection to each, a producer id.
+//! The sender's links to the cluster: leaders, a connection to each, and the producer ID.
 
 use std::rc::Rc;
 
@@ -20,14 +20,14 @@ pub(super) enum Identity {
     Unknown,
     Asked,
     Known(ProducerId),
-    /// The broker will not give one.
+    /// The broker has rejected the request for one.
     Refused(CallError),
 }
 
 /// Our connection to a leader.
 pub(super) struct Broker {
     pub(super) connection: Option<Connection>,
-    /// Since when batches are ready for it and it takes none.
+    /// Since when batches have been ready for the broker without it taking any.
     blocked_since: Option<Monotonic>,
     is_opening: bool,
     retry_at: Monotonic,
@@ -35,7 +35,7 @@ pub(super) struct Broker {
 }
 
 impl Shared {
-    /// Takes leaders and new partitions over from the client's view, when that has changed.
+    /// Adopts leaders and new partitions from the client's view, if that has changed.
     pub(super) fn adopt_view(&self) {
         let generation = self.client.generation();
         if self.generation.replace(generation) == generation {
@@ -52,7 +52,8 @@ impl Shared {
 
     pub(super) fn adopt_topic(&self, state: &TopicState, view: &TopicView) {
         if view.error.is_error() {
-            // It may come back; until then its batches wait for their delivery timeout.
+            // The topic may return. Until then, its batches wait for at most their delivery
+            // timeout.
             state
                 .partitions
                 .borrow()
@@ -76,8 +77,8 @@ impl Shared {
             partitions.push(Rc::new(partition));
         }
         let leaders = view.partitions.iter().map(|partition| partition.leader);
-        // A topic that was made anew may have fewer. What waits for the others has its delivery
-        // timeout, in which they may come back.
+        // A recreated topic may have fewer partitions. Batches for the others wait until their
+        // delivery timeout, in case those return.
         let leaders = leaders.chain(std::iter::repeat(None));
         for (partition, leader) in partitions.iter().zip(leaders) {
             let before = partition.leader.replace(leader);
@@ -95,8 +96,8 @@ impl Shared {
         }
     }
 
-    /// Asks for new metadata, not more often than the backoff allows. That goes on growing while
-    /// the answers say nothing new (KIP-580), until nobody has asked for a while.
+    /// Requests new metadata, at most as often as the backoff allows. The backoff keeps growing
+    /// while responses bring no change (KIP-580), and resets after a period without requests.
     pub(super) fn refresh(&self, now: Monotonic, wake: &mut Wake) {
         let refresh_at = self.refresh_at.get();
         if refresh_at <= now {
@@ -137,7 +138,7 @@ impl Shared {
             broker.connection = None;
             broker.retry_at = now + broker.backoff.next(&self.reactor);
             self.obstruct(&error);
-            // The leader may have moved with its broker's end.
+            // The leader may have moved when its broker stopped.
             self.refresh(now, wake);
         }
         if broker.is_opening {
@@ -154,7 +155,7 @@ impl Shared {
         None
     }
 
-    /// Notes whether a broker for which batches were ready has taken any.
+    /// Records whether a broker for which batches were ready has taken any.
     pub(super) fn offered(&self, node: NodeId, now: Monotonic, has_taken: bool) {
         if let Some(broker) = self.brokers.borrow_mut().get_mut(&node) {
             broker.blocked_since = match has_taken {
@@ -178,7 +179,7 @@ impl Shared {
     fn opened(&self, node: NodeId, result: Result<Connection, CallError>) {
         let now = self.reactor.now();
         let mut brokers = self.brokers.borrow_mut();
-        // Forgotten: the producer was closed meanwhile.
+        // The broker's entry is gone because the producer was closed meanwhile.
         let Some(broker) = brokers.get_mut(&node) else {
             if let Ok(connection) = result {
                 connection.end(CallError::Closed);
@@ -270,7 +271,7 @@ async fn open_connection(shared: Rc<Shared>, node: NodeId) {
     shared.opened(node, result);
 }
 
-/// Asks any broker for a producer id until it is given or refused for good.
+/// Requests a producer ID from any broker, until it gets one or a non-retriable error.
 async fn ask_identity(shared: Rc<Shared>) {
     let mut backoff = shared.client.retry_backoff();
     while !shared.is_closed.get() {

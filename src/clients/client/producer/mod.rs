@@ -7,7 +7,7 @@
 //!                                       sender: one request a broker gathers one batch of each
 //!                                          |    ready partition, by reference
 //!                                       Connection (at most max.in.flight requests)
-//!                                          | answer, per partition
+//!                                          | response, per partition
 //!                      acknowledged <------+------> back to the front of the deque
 //! ```
 //!
@@ -15,17 +15,18 @@
 //! acknowledgement and its permit for `buffer.memory`.
 //!
 //! # Non-obvious
-//! - A batch gets its sequence when it is sent first and keeps it in every repetition: that is what
-//!   lets the broker tell a repetition from a new batch.
-//! - After any failure a partition waits until everything that it has in flight is answered; what
-//!   failed is back in its deque in order by then. Repetitions go one at a time: five new batches
-//!   behind a repetition would push it out of what the broker remembers, and it could no longer be
-//!   told from a gap.
-//! - When a batch with a sequence is given up (delivery timeout, fatal error) the broker may or may
-//!   not have it, so no sequence can follow: the partition starts again at 0 under a new epoch
-//!   (KIP-360). Epochs are the broker's per partition, so the others go on under theirs.
-//! - A batch that exceeds the topic's `max.message.bytes` is cut in two until it fits or is a
-//!   single record. The parts share its sequences, so that what was sent behind it still follows.
+//! - A batch gets its sequence at its first send and keeps it in every retry, so that the broker
+//!   can distinguish a retry from a new batch.
+//! - After any failure, a partition waits for the responses to all its batches in flight. The
+//!   failed ones are then back in its queue, in order. Retries are sent one at a time, because five
+//!   newer batches would push a retried one out of the broker's memory, and it would then look like
+//!   a gap.
+//! - When a batch with a sequence is given up (delivery timeout, fatal error), the broker may or
+//!   may not have it, so no sequence can follow it. The partition restarts at 0 in a new epoch
+//!   (KIP-360). Brokers track epochs per partition, so the other partitions keep theirs.
+//! - A batch that exceeds the topic's `max.message.bytes` is halved until it fits or is a single
+//!   record. The parts share its sequences, so that batches sent after it still follow without a
+//!   gap.
 //! - A transactional producer cannot choose its epoch, so a batch that fails makes the transaction
 //!   abortable. The coordinator changes the epoch only between transactions, when no batch is in
 //!   flight, and each partition then restarts its sequence at 0.

@@ -1,4 +1,4 @@
-//! What a producer is made with. Names and defaults are Kafka 4's.
+//! The options of a producer, with the names and defaults of Kafka 4.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -8,14 +8,14 @@ use ringlog_base::batch::Compression;
 use super::batch::BatchReport;
 use crate::client::released::ClientError;
 
-/// Most requests in flight with which a broker can tell repetitions of an idempotent producer: it
-/// remembers five batches.
+/// The most requests in flight with which a broker can detect an idempotent producer's duplicates,
+/// because it remembers five batches.
 const IDEMPOTENT_IN_FLIGHT_MAX: usize = 5;
 
-/// Who must have a batch before it is acknowledged.
+/// The replicas that must have a batch before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Acks {
-    /// Nobody: there is no answer, and no offset is known.
+    /// No replica. The broker sends no response, so the offset is unknown.
     None,
     Leader,
     /// All in-sync replicas.
@@ -54,14 +54,14 @@ pub struct ProducerOptions {
     /// `max.request.size`: bytes of batches in one request, and of one record.
     pub request_size_max: usize,
     /// `delivery.timeout.ms`: from the first record of a batch to giving it up. A batch that is in
-    /// flight then waits for its answer, so that its fate is known.
+    /// flight then waits for its response, so that its outcome is known.
     pub delivery_timeout: Duration,
     /// `enable.idempotence`: needs [`Acks::All`].
     pub is_idempotent: bool,
-    /// `partitioner.adaptive.partitioning.enable`: records without a key go rather to where less is
-    /// queued (KIP-794), instead of to all partitions alike.
+    /// `partitioner.adaptive.partitioning.enable`: records without a key prefer partitions with
+    /// shorter queues (KIP-794), instead of being spread evenly.
     pub is_adaptive: bool,
-    /// `partitioner.availability.timeout.ms`: a broker that has taken nothing for so long, while
+    /// `partitioner.availability.timeout.ms`: a broker that has taken nothing for this long, while
     /// batches were ready for it, gets no records without a key. `ZERO`: no such limit.
     pub availability_timeout: Duration,
     /// Called for each batch that is acknowledged or given up.

@@ -80,8 +80,8 @@ pub fn partition_for_key(key: &[u8], partition_count: usize) -> PartitionIndex {
     (positive % partition_count) as PartitionIndex
 }
 
-/// Where records without a key go: to one partition until about `batch.size` bytes are there, then
-/// to a random one, the more likely the less is queued for it (KIP-794).
+/// Chooses partitions for records without a key. It stays with one for about `batch.size` bytes,
+/// then picks a random one, preferring shorter queues (KIP-794).
 #[derive(Debug)]
 pub(super) struct StickyPartitioner {
     batch_size: usize,
@@ -108,13 +108,14 @@ impl StickyPartitioner {
     ) -> Option<PartitionIndex> {
         let current = self.current?;
         let bytes = self.bytes + size;
-        // A batch is not left half filled for a few bytes too many, up to twice its size.
+        // Fill the open batch even if that exceeds the batch size, up to twice that size.
         let is_due = bytes > self.batch_size && is_full(current);
         (!is_due && bytes <= 2 * self.batch_size).then_some(current)
     }
 
-    /// Switches. `queued(index)`: batches that wait for partition `index`, 0 for all where that is
-    /// not to matter; `None` when it has no leader and should not be chosen while others have one.
+    /// Switches to a new partition. `queued(index)` returns the batches that wait for a partition,
+    /// or 0 for all to ignore queue lengths. It returns `None` for a partition without a leader,
+    /// which is avoided while others have one.
     pub(super) fn switch(
         &mut self,
         random: u64,
@@ -162,7 +163,7 @@ impl StickyPartitioner {
         None
     }
 
-    /// A record was appended to the current partition.
+    /// Counts a record that was appended to the current partition.
     pub(super) fn count(&mut self, size: usize) {
         self.bytes += size;
     }
@@ -172,7 +173,7 @@ impl StickyPartitioner {
 mod tests {
     use super::*;
 
-    /// How often each partition is chosen with every ticket once.
+    /// Returns how often each partition is chosen if every random value occurs once.
     fn chosen(queued: &[Option<usize>]) -> Vec<usize> {
         let mut partitioner = StickyPartitioner::new(100);
         let mut counts = vec![0; queued.len()];
@@ -189,7 +190,7 @@ mod tests {
         assert_eq!(chosen(&[Some(0), Some(0), Some(0)]), [20, 20, 20]);
         assert_eq!(chosen(&[Some(3), Some(0)]), [12, 48]);
         assert_eq!(chosen(&[Some(2), Some(1), Some(0)]), [10, 20, 30]);
-        // Without a leader only when nobody has one.
+        // A partition without a leader is chosen only if none has one.
         assert_eq!(chosen(&[None, Some(5), None]), [0, 60, 0]);
         assert_eq!(chosen(&[None, None]), [30, 30]);
     }
@@ -219,7 +220,7 @@ mod tests {
         partitioner.count(95);
         assert_eq!(partitioner.current(5, always), Some(0));
         assert_eq!(partitioner.current(6, always), None);
-        // A batch that has room gets some more, up to twice the size.
+        // A batch that has space gets some more, up to twice the size.
         assert_eq!(partitioner.current(105, never), Some(0));
         assert_eq!(partitioner.current(106, never), None);
     }

@@ -1,4 +1,4 @@
-//! What the user of a producer holds.
+//! The public handles of a producer.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -20,15 +20,15 @@ use super::transaction_state::Transactions;
 use crate::client::released::ClientError;
 use crate::client::routing::Client;
 
-/// Bytes after which a sending task lets others in, the sender among them.
+/// A sending task yields to other tasks, including the sender, after this many bytes.
 const YIELD_AFTER_SIZE: usize = 256 << 10;
 
 /// Bytes of a record besides key, value and headers, at most.
 const RECORD_OVERHEAD_MAX: usize = 32;
 
-/// A producer. Clones share it. When the last handle is dropped, what is not delivered is given
-/// up: [`Producer::flush`] before. An open transaction then stays open until it times out, or until
-/// another producer initializes its `transactional.id`.
+/// A producer. Clones share it. When the last handle is dropped, undelivered records are given up,
+/// so call [`Producer::flush`] first. An open transaction then stays open until it times out, or
+/// until another producer initializes its `transactional.id`.
 #[derive(Clone)]
 pub struct Producer {
     handle: Rc<Handle>,
@@ -60,7 +60,7 @@ pub struct ProducerRecord<'a> {
 }
 
 impl ProducerRecord<'_> {
-    /// Bytes that matter, without the overhead of a record.
+    /// Returns the payload size, without the record's overhead.
     fn size(&self) -> usize {
         let headers = self.headers.iter();
         let headers: usize = headers
@@ -132,7 +132,7 @@ impl Producer {
     }
 }
 
-/// Nothing lingers while one of these lives.
+/// No batch lingers while one of these exists.
 pub(super) struct Flush<'a>(&'a Shared);
 
 impl Flush<'_> {
@@ -149,17 +149,17 @@ impl Drop for Flush<'_> {
     }
 }
 
-/// A producer for one topic, its partitions at hand.
+/// A producer for one topic, with direct access to its partitions.
 #[derive(Clone)]
 pub struct TopicProducer {
     handle: Rc<Handle>,
     state: Rc<TopicState>,
 }
 
-/// What an attempt to append came to.
+/// The result of an attempt to append.
 enum Append {
     Appended(Delivery),
-    /// A new batch of this many bytes is needed, and there is no room for it.
+    /// A new batch of this many bytes is needed, and there is no buffer space for it.
     NeedsRoom(usize),
 }
 

@@ -1,4 +1,4 @@
-//! From batches to a Produce request, and from its answer to what became of each batch.
+//! Builds a Produce request from batches, and derives each batch's outcome from the response.
 
 use std::rc::Rc;
 
@@ -14,7 +14,7 @@ use super::accumulator::Partition;
 use super::batch::{Acknowledged, Batch};
 use crate::client::error::CallError;
 
-/// First version in which topics go by id alone.
+/// The first version that identifies topics only by ID.
 const TOPIC_IDS_FROM: i16 = 13;
 
 /// A batch in a request.
@@ -24,7 +24,7 @@ pub(super) struct Sent {
     pub(super) bytes: Bytes,
 }
 
-/// What became of a batch.
+/// The outcome of sending a batch.
 #[derive(Debug)]
 pub(super) enum Verdict {
     Acknowledged(Acknowledged),
@@ -39,7 +39,7 @@ pub(super) enum Verdict {
     GiveUp(CallError),
 }
 
-/// The newest version that can say these batches.
+/// Returns the newest version that can express these batches.
 pub(super) fn version_max(batches: &[Sent]) -> i16 {
     let has_ids = batches
         .iter()
@@ -83,8 +83,8 @@ pub(super) fn request_parts(batches: &[Sent], acks: i16, timeout_ms: i32) -> Pro
 
 /// Finds each batch's part of a response, whatever its order.
 pub(super) struct Answers<'a> {
-    /// (by id?, topic, index) would do as a key; brokers answer in the order of the request, so
-    /// the search starts where the last one ended.
+    /// Brokers respond in request order, so instead of using a map, each search starts where the
+    /// last one ended.
     parts: Vec<(TopicKey<'a>, &'a PartitionProduceResponse)>,
     cursor: usize,
 }
@@ -137,7 +137,7 @@ impl<'a> Answers<'a> {
         Some(self.parts[found].1)
     }
 
-    /// What the broker says of one batch. `None`: nothing, which is no answer at all.
+    /// Returns the outcome of one batch, or `None` if the response omits it and is thus invalid.
     pub(super) fn verdict(&mut self, sent: &Sent, topic_id: TopicId) -> Option<Verdict> {
         let part = self.find(&sent.partition, topic_id)?;
         Some(verdict(part, sent))
@@ -159,14 +159,15 @@ fn verdict(part: &PartitionProduceResponse, sent: &Sent) -> Verdict {
     let is_idempotent = sent.batch.producer.is_some();
     match code {
         KafkaErrorCode::CONCURRENT_TRANSACTIONS => Verdict::Postpone(error),
-        // The broker has it, but no longer knows where.
+        // The broker has the batch, but no longer knows its offset.
         KafkaErrorCode::DUPLICATE_SEQUENCE_NUMBER if is_idempotent => {
             Verdict::Acknowledged(Acknowledged {
                 base_offset: -1,
                 log_append_time: None,
             })
         }
-        // Behind a batch that failed and is sent again this is only the echo of that failure.
+        // After a batch that failed and will be retried, this error is only a consequence of that
+        // failure.
         KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if is_idempotent => {
             if sent.partition.queue.borrow().is_next(&sent.batch) {
                 Verdict::Restart(error)
@@ -186,8 +187,8 @@ fn verdict(part: &PartitionProduceResponse, sent: &Sent) -> Verdict {
     }
 }
 
-/// Whether a batch may be stored whose sending has ended so. NOT_LEADER_OR_FOLLOWER leaves doubt:
-/// leadership may have ended behind the append.
+/// Returns whether a batch may be stored despite this error. That includes NOT_LEADER_OR_FOLLOWER,
+/// because leadership may have ended after the append.
 pub(super) fn leaves_doubt(error: &CallError) -> bool {
     !matches!(
         error.kafka_code(),

@@ -1,4 +1,4 @@
-//! The task that sends batches: one a producer.
+//! The task that sends batches. Each producer has one.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -39,7 +39,7 @@ impl Wake {
     }
 }
 
-/// What the handles of a producer and its sender share.
+/// The state that the handles of a producer share with its sender.
 pub(super) struct Shared {
     pub(super) client: Client,
     pub(super) reactor: Reactor,
@@ -48,7 +48,7 @@ pub(super) struct Shared {
     /// buffer.memory
     pub(super) memory: Semaphore,
     pub(super) topics: RefCell<BTreeMap<Arc<str>, Rc<TopicState>>>,
-    /// Partitions with something to send, in the order of their turns.
+    /// The partitions that have batches to send, in round-robin order.
     pub(super) active: RefCell<VecDeque<Rc<Partition>>>,
     pub(super) brokers: RefCell<BTreeMap<NodeId, Broker>>,
     pub(super) identity: RefCell<Identity>,
@@ -64,9 +64,9 @@ pub(super) struct Shared {
     pub(super) is_closed: Cell<bool>,
     /// There is something for the sender to do.
     pub(super) work: Notify,
-    /// When the sender looks again by itself.
+    /// When the sender wakes if no event occurs.
     pub(super) wakes_at: Cell<Option<Monotonic>>,
-    /// Of the view that the partitions' leaders come from.
+    /// The generation of the view from which the partitions' leaders come.
     pub(super) generation: Cell<u64>,
     pub(super) refresh_at: Cell<Monotonic>,
     pub(super) refresh_backoff: RefCell<Backoff>,
@@ -77,9 +77,9 @@ pub(super) struct Shared {
 /// A topic that this producer writes to.
 pub(super) struct TopicState {
     pub(super) identity: Rc<TopicIdentity>,
-    /// All that it ever had: something may wait for one that is gone.
+    /// Every partition that the topic ever had, because batches may wait for one that is gone.
     pub(super) partitions: RefCell<Vec<Rc<Partition>>>,
-    /// How many of them it has now.
+    /// The topic's current number of partitions.
     pub(super) partition_count: Cell<usize>,
     pub(super) sticky: RefCell<StickyPartitioner>,
     /// The latest metadata without an error, if a custom partitioner needs it.
@@ -177,7 +177,7 @@ impl Shared {
         self.shut_down();
     }
 
-    /// Sends what can be sent; returns when to look again if nothing happens before.
+    /// Sends the ready batches. Returns when to run again if no event occurs.
     fn step(self: &Rc<Self>, now: Monotonic) -> Option<Monotonic> {
         self.client.refresh_if_old();
         self.adopt_view();
@@ -221,7 +221,7 @@ impl Shared {
         }
         let mut active = self.active.borrow_mut();
         let count = active.len();
-        // Whoever had no turn is first next time.
+        // Partitions that did not send go first next time.
         active.rotate_left(sent_count.checked_rem(count).unwrap_or(0));
         wake.at
     }

@@ -1,4 +1,4 @@
-//! Requests in flight, and the end of each batch.
+//! Handles requests in flight, and settles their batches.
 
 use std::rc::Rc;
 
@@ -18,7 +18,7 @@ use crate::client::error::CallError;
 use crate::client::released::ClientError;
 
 impl Shared {
-    /// Hands a request to the connection, and its answer to a task.
+    /// Sends a request, and spawns a task that awaits its response.
     pub(super) fn send(self: &Rc<Self>, connection: &Connection, slot: Permit, batches: Vec<Sent>) {
         let version = match self.produce_version(connection, &batches) {
             Ok(version) => version,
@@ -62,7 +62,7 @@ impl Shared {
         }
     }
 
-    /// Selects the request's version, which also tells the broker the transaction protocol.
+    /// Selects the request's version, which also determines the transaction protocol.
     fn produce_version(&self, connection: &Connection, batches: &[Sent]) -> Result<i16, CallError> {
         let version = connection.negotiate(Api::Produce, version_max(batches))?;
         match self.transactions.as_ref().map(|it| it.is_v2.get()) {
@@ -72,7 +72,7 @@ impl Shared {
         }
     }
 
-    /// The end of a request without an answer.
+    /// Settles the batches of a request that has no response.
     fn settle_written(&self, connection: &Connection, batches: Vec<Sent>, is_written: bool) {
         let error = || connection.end_reason().unwrap_or(CallError::Closed);
         self.settle_all(batches, || match is_written {
@@ -84,7 +84,7 @@ impl Shared {
         });
     }
 
-    /// Waits for the answer to a request and settles its batches.
+    /// Waits for the response to a request and settles its batches.
     async fn receive(
         &self,
         connection: &Connection,
@@ -118,7 +118,7 @@ impl Shared {
                     Api::Produce,
                     "a requested partition is missing",
                 );
-                // Without it nothing else of this broker can be relied on.
+                // A broker that omits a partition cannot be trusted with the rest.
                 connection.end(error.clone());
                 Verdict::Retry(error)
             });
@@ -158,7 +158,8 @@ impl Shared {
             }
             // Only the coordinator can give a transactional producer a new epoch.
             Verdict::Restart(error) if self.transactions.is_some() => Verdict::GiveUp(error),
-            // As when an answer was lost and the topic's limit lowered behind it.
+            // This happens if a response was lost and the topic's size limit was lowered
+            // afterwards.
             Verdict::Restart(error) if batch.may_be_stored_whole => Verdict::GiveUp(error),
             Verdict::Retry(error) | Verdict::Restart(error) if is_exhausted => {
                 Verdict::GiveUp(error)
@@ -205,7 +206,7 @@ impl Shared {
         }
     }
 
-    /// The end of a batch.
+    /// Completes a batch with its final result.
     pub(super) fn settle(
         &self,
         partition: &Partition,
@@ -243,7 +244,7 @@ impl Shared {
         }
     }
 
-    /// The producer was closed: what waits is given up, and so is what is in flight.
+    /// Gives up all waiting and in-flight batches, after the producer was closed.
     pub(super) fn shut_down(&self) {
         self.give_up_waiting(&CallError::Closed);
         let brokers = std::mem::take(&mut *self.brokers.borrow_mut());

@@ -1,5 +1,5 @@
-//! One broker with one topic, kept in memory: it checks sequences as a real one does, and does what
-//! the script says instead where there is a script.
+//! An in-memory broker with one topic. It checks sequences like a real broker, unless a script
+//! overrides its behaviour.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -34,33 +34,33 @@ use super::transactions::Coordinators;
 use crate::client::{Client, ClientOptions};
 
 pub const ADDRESS: &str = "127.0.0.1:9092";
-/// Of the other node, where there are two.
+/// The address of the second node, if there is one.
 const OTHER_ADDRESS: &str = "127.0.0.1:9093";
 const PORTS: [i32; 2] = [9092, 9093];
 pub const TOPIC: &str = "logs";
 const TOPIC_ID: TopicId = TopicId([7; 16]);
 const PRODUCER_ID: i64 = 77;
-/// Of every partition, for its readers.
+/// The high watermark that readers see in every partition.
 const HIGH_WATERMARK: i64 = 10;
 
-/// What a client waits for an answer.
+/// How long a client waits for a response.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What happens to one Produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     None,
-    /// This partition is answered with a code and not appended.
+    /// This partition gets an error code, and nothing is appended to it.
     Refuse(i32, KafkaErrorCode),
-    /// Appended, and answered with a code all the same.
+    /// The batches are appended, but the response has an error code.
     StoreAndRefuse(KafkaErrorCode),
     /// The connection ends before the append.
     CloseBefore,
-    /// The connection ends after the append: the answer is lost.
+    /// The connection ends after the append, so the response is lost.
     CloseAfter,
-    /// Appended and never answered; the connection stays.
+    /// The batches are appended without a response, and the connection stays open.
     Mute,
-    /// Appended, and answered once the broker is released.
+    /// The batches are appended, and the response is sent once the broker is released.
     AnswerLate,
 }
 
@@ -76,11 +76,12 @@ pub struct Seen {
 struct Log {
     batches: Vec<Bytes>,
     end_offset: i64,
-    /// By epoch: the next sequence, and what a repetition (first sequence, count) is answered.
+    /// The state of the current epoch: the next sequence, and the result for each duplicate (first
+    /// sequence, count).
     epoch: i16,
     next_sequence: i32,
     remembered: VecDeque<(i32, i32, i64)>,
-    /// Otherwise it may begin anywhere, as with a real one.
+    /// If not, the sequence may begin anywhere, as with a real broker.
     knows_producer: bool,
 }
 
@@ -88,24 +89,24 @@ pub struct State {
     logs: BTreeMap<i32, Log>,
     pub seen: Vec<Seen>,
     pub coordinators: Coordinators,
-    /// Taken by one Produce request each; none is left: no fault.
+    /// Each Produce request consumes one.
     pub faults: VecDeque<Fault>,
-    /// Of every Produce request, when the others are used up.
+    /// The fault of every Produce request once `faults` is empty.
     pub always: Fault,
     pub is_holding: bool,
     /// `max.message.bytes`
     pub batch_size_max: usize,
-    /// The other node takes nothing: its Produce requests wait.
+    /// The second node holds its Produce requests without handling them.
     pub is_other_holding: bool,
-    /// The next Fetch answers, instead of what the logs have: code, records.
+    /// The error codes and records of the next Fetch responses, which replace the logs' contents.
     pub fetches: VecDeque<(KafkaErrorCode, Bytes)>,
     pub fetch_offsets: Vec<i64>,
-    /// So many requests for offsets end their connections.
+    /// This many ListOffsets requests end their connections.
     pub lost_lookup_count: usize,
-    /// The first node has its answers to Fetch ready and keeps them until the broker is released.
+    /// The first node holds back its Fetch responses until the broker is released.
     pub is_first_reading_slowly: bool,
-    /// What every answer to Fetch says of transactions: (producer id, first offset) of the aborted
-    /// ones.
+    /// The transaction state in every Fetch response. Aborted transactions are (producer ID, first
+    /// offset) pairs.
     pub last_stable_offset: i64,
     pub aborted: Vec<(i64, i64)>,
     pub connection_count: usize,
@@ -115,13 +116,13 @@ pub struct State {
     pub is_broken: bool,
     /// The newest ApiVersions that is known.
     pub api_versions_max: i16,
-    /// Sent instead of the next answer to Metadata.
+    /// Sent instead of the next Metadata response.
     pub garbage: Option<Bytes>,
     /// No partition has a leader.
     pub is_leaderless: bool,
     /// The nodes lead each other's partitions.
     pub is_swapped: bool,
-    /// What Metadata says of the topic.
+    /// The topic's error code in Metadata responses.
     pub topic_error: KafkaErrorCode,
     pub metadata_count: usize,
     /// The number of Metadata responses that advertise a port on which nothing listens.
@@ -138,7 +139,7 @@ pub struct State {
 }
 
 impl State {
-    /// Of the first partition that is asked for; the logs start at 3.
+    /// Serves the first requested partition. The logs start at offset 3.
     fn list_offsets(&self, header: &Header, body: Bytes) -> ListOffsetsResponse {
         let request: ListOffsetsRequest = header.decode_request(body).unwrap();
         let is_end = request.topics[0].partitions[0].timestamp == -1;
@@ -283,7 +284,7 @@ impl Broker {
             .collect()
     }
 
-    /// The topic has one partition more.
+    /// Adds a partition to the topic.
     pub fn add_partition(&self) {
         let added = self.partition_count.get();
         self.partition_count.set(added + 1);
@@ -291,7 +292,7 @@ impl Broker {
         state.logs.insert(added, Log::default());
     }
 
-    /// The topic is deleted and made anew, under another id.
+    /// Deletes the topic and recreates it with another ID.
     pub fn replace_topic(&self, partition_count: i32) {
         self.topic_id.set(TopicId([8; 16]));
         self.partition_count.set(partition_count);
@@ -310,7 +311,7 @@ impl Broker {
         }
     }
 
-    /// Answers what was held back.
+    /// Sends the responses that were held back.
     pub fn release(&self) {
         let mut state = self.state.borrow_mut();
         (state.is_holding, state.is_other_holding) = (false, false);
@@ -352,7 +353,8 @@ impl Broker {
         }
     }
 
-    /// The answer to one request, empty where there is none; `None` closes the connection.
+    /// Returns the response to one request, which is empty if none is due. `None` closes the
+    /// connection.
     async fn answer(&self, node: usize, frame: Bytes) -> Option<Bytes> {
         let (header, body) = match Header::parse(frame).expect("a request that we can read") {
             Parsed::Request { header, body } => (header, body),
@@ -447,7 +449,7 @@ impl Broker {
             .with_topics(topics.collect())
     }
 
-    /// Of the topics that are asked for: there is one.
+    /// Describes the requested topics, of which only one exists.
     fn metadata(&self, header: &Header, body: Bytes) -> MetadataResponse {
         let request: MetadataRequest = header.decode_request(body).unwrap();
         self.state.borrow_mut().metadata_count += 1;
@@ -546,7 +548,7 @@ impl Broker {
         }
     }
 
-    /// Appends what a request has, and says what is answered for each partition.
+    /// Appends a request's batches, and returns the response for each partition.
     fn store(&self, request: &ProduceRequest, fault: Fault) -> Vec<PartitionProduceResponse> {
         let mut state = self.state.borrow_mut();
         let mut answers = Vec::new();
@@ -625,7 +627,8 @@ fn fetched(topic_id: TopicId, data: PartitionData) -> FetchResponse {
 }
 
 impl Log {
-    /// As Kafka's ProducerAppendInfo: a repetition gets its first answer, a gap is refused.
+    /// As in Kafka's `ProducerAppendInfo`, a duplicate gets its original result and a gap is
+    /// rejected.
     fn append(&mut self, header: &BatchHeader, batch: Bytes) -> Result<i64, KafkaErrorCode> {
         if let Some(producer) = header.producer() {
             if producer.epoch > self.epoch {

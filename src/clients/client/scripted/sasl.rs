@@ -16,7 +16,7 @@ use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
 /// A listener with SCRAM-SHA-256, whose two round trips leave a gap that requests could slip into.
 pub struct Listener {
     server: SaslServer,
-    /// Of every user.
+    /// The credential of every user.
     pub credential: Option<ScramCredential>,
     lifetime: Duration,
     pub renewal_count: usize,

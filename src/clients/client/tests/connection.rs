@@ -80,7 +80,7 @@ fn a_silent_broker_is_given_up_and_all_in_flight_with_it() {
     });
 }
 
-/// It would come behind its own repetition.
+/// The request would otherwise arrive after its own retry.
 #[test]
 fn a_request_that_was_given_up_does_not_come_later() {
     let mut given_up = 0;

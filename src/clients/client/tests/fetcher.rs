@@ -90,7 +90,7 @@ fn batches_cut_anywhere_give_each_record_once() {
         batch(7, 3, Codec::Zstd),
     ]);
     let first_size = batch(0, 4, Codec::Lz4).len();
-    // Cuts inside the second and third batch, a header among them.
+    // Truncates inside the second and third batch, once within a header.
     for cut in [first_size, first_size + 5, first_size + 70, all.len() - 1] {
         let all = all.clone();
         with_broker(cut as u64, 1, move |reactor, broker| async move {
@@ -185,7 +185,7 @@ fn a_partition_that_is_refused_for_too_long_ends_where_that_is_wanted() {
         let start = StartOffset::Offset(0);
         fetcher.assign(TOPIC, 0, start).await.unwrap();
         reactor.sleep(Duration::from_secs(10)).await;
-        // A break: from here on it counts anew.
+        // A successful fetch restarts the timeout.
         let sound = (KafkaErrorCode::NONE, batch(0, 2, Codec::None));
         broker.state.borrow_mut().fetches.push_front(sound);
         assert_eq!(offsets(&fetcher.next().await.unwrap()), [0, 1]);
@@ -253,8 +253,8 @@ fn a_position_does_not_count_in_a_topic_that_was_made_anew() {
     }
 }
 
-/// As when a broker comes back without the log's tail: whoever shares a connection to it finds that
-/// dead.
+/// This happens when a broker returns without the log's tail, and a shared connection to it is
+/// found dead.
 #[test]
 fn a_connection_that_is_lost_while_a_position_is_looked_up_ends_no_reading() {
     with_broker(9, 1, |reactor, broker| async move {
@@ -525,7 +525,7 @@ fn committed_records_are_read_without_aborted_ones_up_to_the_first_open_transact
     }
 }
 
-/// What lies between is not lost to whoever waits for it to be committed.
+/// A consumer must not miss the open transaction's records once they are committed.
 #[test]
 fn reading_committed_records_from_the_end_starts_at_the_first_open_transaction() {
     let cases = [

@@ -6,17 +6,17 @@ use super::producer::{send, topic};
 use crate::client::ProducerOptions;
 use crate::client::scripted::broker::{Broker, with_two_nodes};
 
-/// Partitions: the even ones are led by a node that answers, the odd ones by one that does not.
+/// The even partitions are led by a node that responds, and the odd ones by one that does not.
 const PARTITION_COUNT: i32 = 4;
 
 /// Records of a run.
 const RECORD_COUNT: usize = 400;
 
-/// The node that holds back takes so many requests before it takes none: the client's limit.
+/// The client's limit, and thus the requests that the unresponsive node takes.
 const IN_FLIGHT_MAX: usize = 5;
 
-/// How many records are put into partitions of the node that answers and of the one that does not.
-/// Each record is a batch, and has a moment to be sent.
+/// Returns how many records go to the responsive node and to the other one. Each record is a batch,
+/// and gets a moment to be sent.
 fn spread(seed: u64, options: ProducerOptions) -> [usize; 2] {
     with_two_nodes(seed, PARTITION_COUNT, |reactor, broker| async move {
         let (_producer, topic) = topic(&reactor, options).await;
@@ -39,7 +39,7 @@ fn spread(seed: u64, options: ProducerOptions) -> [usize; 2] {
     })
 }
 
-/// By node, of the batches that have come in. What the other node holds has not.
+/// Counts the batches by node. Those that the second node holds are not recorded as seen.
 fn counts(broker: &Broker) -> [usize; 2] {
     let state = broker.state.borrow();
     let even = state.seen.iter().filter(|seen| seen.partition % 2 == 0);
@@ -60,7 +60,7 @@ fn options() -> ProducerOptions {
 fn the_longer_a_queue_is_the_less_is_put_into_it() {
     for seed in 0..8 {
         let [quick, slow] = spread(seed, options());
-        // The queues of the slow node would be a hundred long if nobody looked.
+        // Without adaptive partitioning, the slow node's queues would be a hundred long.
         assert!(slow < RECORD_COUNT / 5, "{quick} and {slow}");
         let alike = ProducerOptions {
             is_adaptive: false,
@@ -79,7 +79,7 @@ fn a_node_that_takes_nothing_for_too_long_gets_nothing() {
             ..options()
         };
         let [quick, slow] = spread(seed, limited);
-        // What went out until the limit of requests was reached, and for 20 ms behind that.
+        // The batches sent until the in-flight limit was reached, and for 20 ms after that.
         let most = IN_FLIGHT_MAX * PARTITION_COUNT as usize + 20;
         assert!(slow <= most, "{quick} and {slow}");
     }

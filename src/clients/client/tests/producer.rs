@@ -31,7 +31,7 @@ pub(super) async fn topic(
     (producer, topic)
 }
 
-/// A partition has one batch on its way until it has acknowledged something: that is done here.
+/// Gets one batch acknowledged, because a partition has only one in flight until then.
 async fn begun_topic(reactor: &Reactor, options: ProducerOptions) -> (Producer, TopicProducer) {
     let (producer, topic) = topic(reactor, options).await;
     send(&topic, None, "begun").await.wait().await.unwrap();
@@ -160,7 +160,7 @@ fn a_topic_that_was_made_anew_with_fewer_partitions_gets_its_records_there() {
             unknown,
             ClientError::UnknownPartition { count: 1, .. }
         ));
-        // What waits for a partition that is gone gets there if it comes back in time.
+        // A batch for a removed partition is delivered if the partition returns in time.
         assert_eq!(waiting.result(), None);
         broker.add_partition();
         assert_eq!(waiting.wait().await.unwrap().partition, 1);
@@ -168,7 +168,7 @@ fn a_topic_that_was_made_anew_with_fewer_partitions_gets_its_records_there() {
     });
 }
 
-/// A new topic takes any sequence to begin with: the second batch, too, when it refuses the first.
+/// A new topic accepts any first sequence, even the second batch after rejecting the first.
 #[test]
 fn what_a_deleted_topic_acknowledges_says_nothing_of_the_new_one() {
     with_broker(1, 1, |reactor, broker| async move {
@@ -331,7 +331,7 @@ fn what_was_sent_behind_a_batch_that_is_given_up_is_not_stored_twice() {
     });
 }
 
-/// A broker remembers the last five batches of a producer: by those it knows what comes again.
+/// A broker detects duplicates by the last five batches of a producer.
 #[test]
 fn what_an_old_leader_has_not_answered_is_acknowledged_by_the_new_one() {
     with_two_nodes(14, 1, |reactor, broker| async move {
@@ -374,8 +374,8 @@ fn what_waits_before_a_batch_that_is_given_up_keeps_its_sequence() {
         {
             let mut state = broker.state.borrow_mut();
             state.is_holding = true;
-            // The first is stored, and its failure is told all the same: a disk that fails after
-            // the write. What follows is told what a broker says that has not stored it.
+            // The first batch is stored but reported as failed, as when a disk fails after the
+            // write. Its retries get the errors of a broker that has not stored it.
             state.faults = [
                 Fault::StoreAndRefuse(KafkaErrorCode::KAFKA_STORAGE_ERROR),
                 Fault::Refuse(0, KafkaErrorCode::MESSAGE_TOO_LARGE),
@@ -402,7 +402,7 @@ fn whatever_is_given_up_the_rest_is_there_once_and_in_order() {
     assert!(given_up > 60, "{given_up} records were given up");
 }
 
-/// Returns how many were.
+/// Returns how many records were given up.
 fn some_are_given_up(seed: u64) -> usize {
     with_broker(seed, 1, move |reactor, broker| async move {
         let faults = (0..60).map(|_| match reactor.random() % 9 {
@@ -489,7 +489,7 @@ fn batches_that_are_too_large_for_the_topic_are_cut_until_they_fit() {
     }
 }
 
-/// It takes any sequence then: the third batch, too, when it has refused the first two.
+/// The leader then accepts any sequence, even the third batch after rejecting the first two.
 #[test]
 fn a_leader_that_has_forgotten_a_silent_producer_gets_its_batches_in_order() {
     with_broker(14, 1, |reactor, broker| async move {
@@ -514,7 +514,7 @@ fn a_leader_that_has_forgotten_a_silent_producer_gets_its_batches_in_order() {
     });
 }
 
-/// What never arrived may be refused for its size when it comes again: for that of one record.
+/// The retry of a batch that never arrived may be rejected because of one record's size.
 #[test]
 fn a_record_that_is_too_large_fails_alone_after_a_lost_connection() {
     with_broker(13, 1, |reactor, broker| async move {
@@ -549,7 +549,7 @@ fn a_record_that_is_too_large_fails_alone_after_a_lost_connection() {
     });
 }
 
-/// What was stored before its answer was lost may be refused for its size when it comes again.
+/// A batch that was stored, but whose response was lost, may be too large when it is retried.
 #[test]
 fn whatever_the_limit_of_a_topic_becomes_records_are_there_once_and_in_order() {
     for seed in 0..60 {
@@ -587,7 +587,7 @@ fn whatever_the_limit_of_a_topic_becomes_records_are_there_once_and_in_order() {
                 .collect();
             assert!(places.is_sorted_by(|a, b| a < b), "seed {seed}: {log:?}");
             for (delivery, value) in deliveries {
-                // One whose fate nobody knows is an error.
+                // A record with an unknown outcome gets an error.
                 if let Ok(metadata) = delivery.wait().await {
                     assert_eq!(log[metadata.offset as usize], value, "seed {seed}");
                 }
@@ -647,7 +647,8 @@ fn a_full_buffer_is_an_error_in_the_end() {
             ..ProducerRecord::default()
         };
         topic.send(&record).await.unwrap();
-        // Answers are held for longer than the call may wait, requests are given up and repeated.
+        // Responses are held for longer than the call may wait, so requests time out and are
+        // retried.
         let error = topic.send(&record).await.map(|_| ()).unwrap_err();
         assert!(matches!(error, ClientError::BufferFull(_)), "{error}");
     });
@@ -723,7 +724,7 @@ fn without_acks_there_is_no_offset_and_no_wait() {
     });
 }
 
-/// As on a connection of which nobody tells that its other end is gone.
+/// This models a half-open connection, whose peer has vanished silently.
 #[test]
 fn without_acks_a_connection_that_takes_nothing_is_given_up() {
     with_broker(10, 1, |reactor, broker| async move {

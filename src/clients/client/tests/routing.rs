@@ -1,4 +1,4 @@
-//! Topics that several users of one client work with, and such as do not exist.
+//! Tests topics that several users of one client share, and topics that do not exist.
 
 use std::time::Duration;
 
@@ -79,12 +79,13 @@ fn a_cluster_is_lost_when_no_broker_has_answered_for_so_long() {
         let client = client(&reactor).await;
         let patience = Duration::from_secs(10);
         let mut lost = Box::pin(client.lost(patience));
-        // Whoever was refused has its broker back soon, and does not ask for metadata again.
+        // The broker returns soon after the failure, and the client does not refresh its metadata
+        // again.
         broker.state.borrow_mut().is_broken = true;
         client.refresh().await.unwrap_err();
         assert!(reactor.timeout(patience / 2, &mut lost).await.is_none());
         broker.state.borrow_mut().is_broken = false;
-        // Nobody looks for so long, as while a reader's output is full.
+        // The future is not polled for this long, as when a reader's output is blocked.
         reactor.sleep(2 * patience).await;
         assert!(reactor.timeout(2 * patience, &mut lost).await.is_none());
         broker.state.borrow_mut().is_broken = true;

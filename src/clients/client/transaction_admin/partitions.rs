@@ -155,7 +155,8 @@ impl Admin {
         Ok(hanging)
     }
 
-    /// Returns the partitions for which the coordinators owe these producers a marker.
+    /// Returns the partitions for which the coordinators still have to write a marker for these
+    /// producers.
     async fn coordinated_partitions(
         &self,
         open: &[OpenTransaction],

@@ -131,7 +131,7 @@ struct Driver {
     shared: Rc<Shared>,
     session: Rc<Session>,
     node: NodeId,
-    /// Of the next request.
+    /// The epoch of the next request.
     epoch: i32,
     /// The partitions that the broker has in the session.
     partitions: Partitions,

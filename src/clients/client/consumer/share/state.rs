@@ -1,4 +1,4 @@
-//! What the handle of a share consumer and its tasks share.
+//! The state that the handle of a share consumer shares with its tasks.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};

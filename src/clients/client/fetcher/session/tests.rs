@@ -34,7 +34,7 @@ fn a_poll_names_what_has_changed() {
     let moved = [wanted(1, 0, 5), wanted(1, 2, 8), wanted(1, 3, 0)];
     assert_eq!(asked(&mut session, &moved), (9, 2, vec![1, 2], vec![1]));
     session.answered(9);
-    // Made anew: the old one is forgotten by its id, the new one named.
+    // A recreated topic: the old ID is forgotten, and the new one is listed.
     let anew = [wanted(2, 0, 5), wanted(1, 2, 8), wanted(1, 3, 0)];
     let plan = session.plan(VERSION, true, &anew);
     assert_eq!((plan.session_epoch, plan.named), (3, vec![0]));
@@ -89,12 +89,12 @@ fn a_session_that_is_refused_or_lost_is_opened_anew() {
         let mut session = opened();
         assert!(session.refused(error));
         assert_eq!(asked(&mut session, &all), (id, 0, vec![0], vec![]));
-        // The same again would go round for ever.
+        // Retrying after these errors would loop for ever.
         assert!(!session.refused(error), "{error}");
     }
     let mut session = opened();
     assert!(!session.refused(KafkaErrorCode::KAFKA_STORAGE_ERROR));
-    // The connection broke: the broker is to forget the old one.
+    // After a broken connection, the broker must close the old session.
     session.restart();
     assert_eq!(asked(&mut session, &all), (9, 0, vec![0], vec![]));
     // Topics without an id: the session cannot go on with names.
