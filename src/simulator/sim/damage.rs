@@ -1,9 +1,9 @@
-//! A disk that damages what it holds: bits rot, writes that had succeeded are lost or have gone
-//! somewhere else. Only in segments, and only where a batch is: for the rest see `small_files`.
+//! Injects disk corruption: bit rot, and completed writes that are lost or misdirected. It affects
+//! only batches in segments; `small_files` covers the other files.
 //!
 //! # Non-obvious
-//! - A write that went astray stays in its own file. In the file of another partition it could be a
-//!   batch that fits there in every respect: no reader could tell (docs/testing.md).
+//! - A misdirected write stays within its own file. In another partition's file, it could be a
+//!   batch that fits in every respect, which no reader could detect (docs/testing.md).
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -40,12 +40,12 @@ struct Found {
     file: PathBuf,
     contents: Vec<u8>,
     batches: Vec<Placed>,
-    /// Where the next segment with a batch begins. One without says nothing: it is made when the
-    /// batches before it are appended, which may never come to the disk.
+    /// The base offset of the next segment that has a batch. An empty one proves nothing, because
+    /// it is created when the earlier batches are appended, and those may never reach the disk.
     next_segment: Option<Offset>,
 }
 
-/// Damages something that a drawn partition has on disk; not always, since it may have nothing.
+/// Corrupts the data of a random partition, if it has any on disk.
 pub(super) fn strike(
     (sim, machine): (&Simulation, MachineId),
     ledger: &Ledger,
@@ -55,7 +55,7 @@ pub(super) fn strike(
     let Some(found) = find(sim, machine, ledger, random) else {
         return;
     };
-    // The newest batches as often as all others.
+    // Choose among the newest batches half of the time.
     let count = found.batches.len() as u64;
     let index = match random.coin() {
         true => count - 1 - random.below(count.min(3)),
@@ -89,8 +89,8 @@ pub(super) fn corrupt_last_batch((sim, machine): (&Simulation, MachineId), ledge
 }
 
 impl Found {
-    /// The unit that a batch begins in or one behind it, and how many of its bytes an earlier write
-    /// had brought: up to a border of batches.
+    /// Draws the unit in which a batch begins or a later one, and the number of its bytes that an
+    /// earlier write had stored, which end at a batch boundary.
     fn draw_unit(&self, batch: &Placed, random: &mut Random) -> (u64, usize) {
         let (first, last) = (batch.bytes.start / UNIT, (batch.bytes.end - 1) / UNIT);
         let unit = random.between(first, last);
@@ -132,7 +132,7 @@ impl Found {
         is_done.then_some(start..(from.max(to) + 1) * UNIT)
     }
 
-    /// Lets the checker know what was hit.
+    /// Reports the affected range to the checker.
     fn tell(
         &self,
         (sim, machine): (&Simulation, MachineId),
@@ -164,17 +164,17 @@ impl Found {
         });
     }
 
-    /// The first offset from which on nothing is left in the segment, now that it has `after`.
+    /// Returns the first offset from which the segment, now containing `after`, has no data left.
     fn silent_from(&self, after: &[u8]) -> Offset {
         let (known_end, next_offset) = self
             .batches
             .last()
             .map_or((0, 0), |last| (last.bytes.end as usize, last.offsets.end));
-        // Behind its end the broker writes, zeroes and cuts: what a stray write has left there
-        // shows nothing for long.
+        // The broker writes, zeroes and truncates after the segment's end, so a misdirected write
+        // there is no lasting evidence.
         let end = end_of_nonzero(&after[..after.len().min(known_end)]) as u64;
         let mut gone = self.batches.iter().filter(|b| b.bytes.start >= end);
-        // Earlier damage may hide batches behind those that are known.
+        // Earlier corruption may hide batches after the known ones.
         let rest = |contents: &[u8]| end_of_nonzero(&contents[contents.len().min(known_end)..]);
         let is_rest_gone = rest(&self.contents) > 0 && rest(after) == 0;
         match gone.next() {
@@ -217,7 +217,7 @@ fn find(
     })
 }
 
-/// A partition of a topic that is there, and where its log is.
+/// Draws a partition of an existing topic, with the path of its log.
 pub(super) fn draw_log(
     sim: &Simulation,
     machine: MachineId,
@@ -241,15 +241,15 @@ pub(super) fn draw_log(
     Some((topic_id, partition, log))
 }
 
-/// Whether a directory is that of a topic, and not of one before it.
+/// Returns whether a directory belongs to this topic, and not to an earlier one of the same name.
 pub(super) fn is_of(sim: &Simulation, machine: MachineId, log: &Path, topic_id: TopicId) -> bool {
     let metadata = sim.file_contents(machine, &log.join(PARTITION_METADATA));
     let text = metadata.and_then(|bytes| String::from_utf8(bytes).ok());
     text.is_some_and(|text| decode_partition_metadata(&text).is_ok_and(|id| id == topic_id))
 }
 
-/// The whole batches that the segment at `base_offset` begins with. Their offsets are counted: what
-/// they say themselves is outside of their checksum, and may have rotted.
+/// Returns the whole batches at the start of the segment at `base_offset`. Their offsets are
+/// counted, because the stored ones are not covered by the checksum and may be corrupt.
 fn place(contents: &[u8], base_offset: Offset) -> Vec<Placed> {
     let mut batches = BatchIter::new(contents, CrcCheck::Verify);
     let mut placed = Vec::new();

@@ -1,4 +1,5 @@
-//! What the clients write down and the driver reads: it outlives every broker of a seed.
+//! The record of what the clients observed, which the driver reads. It outlives every broker of a
+//! seed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,31 +41,32 @@ pub(super) struct Ledger {
     violation: RefCell<Option<Violation>>,
     /// Operations that clients have begun while a broker served.
     steps: Cell<u64>,
-    /// Clients end as soon as what they have begun is answered.
+    /// Clients end as soon as their pending operations complete.
     pub(super) is_over: Cell<bool>,
-    /// Clients that have not ended, by what they are.
+    /// The number of running clients, by kind.
     clients: RefCell<BTreeMap<&'static str, usize>>,
     /// Brokers started so far.
     pub(super) life: Cell<u64>,
-    /// Since when no broker serves, or the last one is about to end, on the clients' clock.
+    /// Since when, on the clients' clock, no broker has served or the last one has been stopping.
     pub(super) away_since: Cell<Option<Monotonic>>,
-    /// A broker serves.
+    /// Notified when a broker begins to serve.
     pub(super) served: Notify,
     pub(super) power_cut_count: Cell<u64>,
-    /// Power cuts, and starts that may have missed what the disk took: what was heard before may be
-    /// gone.
+    /// Counts the events that may invalidate earlier observations: power cuts, and startups that
+    /// may have lost records to corruption.
     pub(super) loss_count: Cell<u64>,
-    /// What pauses are multiplied by: in a calm life timers of seconds come.
+    /// The multiplier for pauses. A calm incarnation raises it, so that timers of several seconds
+    /// fire.
     pub(super) pace: Cell<u32>,
-    /// Settings were changed by which a batch may be refused that was sound when it was made.
+    /// A configuration change may reject a batch that was valid when it was built.
     pub(super) may_refuse: Cell<bool>,
-    /// A change of settings may still be carried out that nobody waits for any more.
+    /// An abandoned configuration change may still be applied.
     pub(super) has_stray_settings: Cell<bool>,
-    /// A disk has failed since the last power cut: what it gives may be anything.
+    /// A disk has failed since the last power cut, so its reads may return anything.
     pub(super) is_disk_suspect: Cell<bool>,
-    /// Of all brokers.
+    /// The coverage points of all brokers.
     pub(super) landmarks: Landmarks,
-    /// The directories of logs that the disk has damaged.
+    /// The directories of the logs that were corrupted.
     damaged_logs: RefCell<BTreeMap<PathBuf, (TopicId, PartitionIndex)>>,
 }
 
@@ -106,7 +108,7 @@ impl Ledger {
         self.below(count) == 0
     }
 
-    /// A pause of up to so many milliseconds, mostly a short one.
+    /// Returns a random pause of up to `ms_max` milliseconds, usually a short one.
     pub(super) fn pause(&self, ms_max: u64) -> Duration {
         let max = match self.below(4) {
             0 => ms_max,
@@ -115,8 +117,8 @@ impl Ledger {
         Duration::from_micros(self.below(max * 1_000)) * self.pace.get()
     }
 
-    /// One operation of a client, of which it is known what it is about. Knocking where nobody
-    /// answers is none: a seed would be over before anything has happened in it.
+    /// Counts one client operation. Attempts while no broker serves do not count, because a seed
+    /// would otherwise end before anything has happened.
     pub(super) fn step(&self) {
         let is_served = self.away_since.get().is_none();
         self.steps.set(self.steps.get() + u64::from(is_served));
@@ -154,12 +156,12 @@ impl Ledger {
         }
     }
 
-    /// The clients that have not ended, by what they are.
+    /// Returns the kinds of the clients that are still running.
     pub(super) fn clients(&self) -> Vec<&'static str> {
         self.clients.borrow().keys().copied().collect()
     }
 
-    /// What is wrong, if something is: the first that was found.
+    /// Returns the first violation that was found, if any.
     pub(super) fn violation(&self) -> Option<Violation> {
         let of_store = || self.store.as_ref()?.violation();
         self.violation.borrow().clone().or_else(of_store)
@@ -173,7 +175,7 @@ impl Ledger {
         self.violation.replace(self.violation().or(Some(what)));
     }
 
-    /// Notes what is wrong, if something is.
+    /// Records the violation in `result`, if any.
     pub(super) fn check<T>(&self, result: Result<T, Violation>) -> Option<T> {
         result.map_err(|what| self.violated(what)).ok()
     }
@@ -189,7 +191,7 @@ impl Ledger {
             .regular
             .filter(|_| self.scenario.has_imitations);
         let record = self.registry.borrow_mut().next(producer, regular_size);
-        // Like a real producer, it can only assume that nobody else has written since.
+        // Like a real producer, it can only assume that no other producer has written since.
         let offset = (record.number as Offset + self.offset_shift.get()).max(0);
         Record {
             imitation: load.map(|it| Imitation::at(offset, &it)),
@@ -197,18 +199,18 @@ impl Ledger {
         }
     }
 
-    /// How often the topic's class was changed, as far as anybody knows.
+    /// Returns how often the topic's durability mode is known to have changed.
     pub(super) fn class_changes(&self, topic_id: TopicId) -> u64 {
         let topics = self.topics.borrow();
         topics.get(topic_id).map_or(0, |topic| topic.class_changes)
     }
 
-    /// What a name stands for now.
+    /// Returns a name's current topic.
     pub(super) fn name_state(&self, name: &str) -> Option<NameState> {
         self.topics.borrow().state_of(name)
     }
 
-    /// Records that follow each other from `base_offset` on were acknowledged.
+    /// Records the acknowledgement of consecutive records from `base_offset` on.
     pub(super) fn acknowledged(
         &self,
         topic_id: TopicId,
@@ -244,8 +246,8 @@ impl Ledger {
         self.check(observed);
     }
 
-    /// A partition was seen to have these offsets, all that is left of it; `known` are
-    /// [`Ledger::known_bounds`] from before that.
+    /// Checks the complete offset range of a partition. `known` are the [`Ledger::known_bounds`]
+    /// from before it was read.
     pub(super) fn ranges(
         &self,
         topic_id: TopicId,
@@ -259,8 +261,8 @@ impl Ledger {
         self.check(checked.map_err(|fault| topics.named(topic_id, partition, fault)));
     }
 
-    /// Where each partition that a topic may have starts at least, and its high watermark is at
-    /// least, in whatever is asked for from now on, short of a loss.
+    /// Returns, for each partition that a topic may have, the lowest log start offset and high
+    /// watermark that any later request may get, unless data is lost.
     pub(super) fn known_bounds(&self, topic_id: TopicId) -> Vec<KnownBounds> {
         let topics = self.topics.borrow();
         let partitions = topics.get(topic_id).map(|topic| topic.partitions.iter());
@@ -268,8 +270,8 @@ impl Ledger {
         known.map(|checker| checker.known_bounds()).collect()
     }
 
-    /// What a fetch says of its log; `known` are [`Ledger::known_bounds`] when it was asked for, or
-    /// what an earlier answer to the same reader said.
+    /// Checks the log's bounds in a fetch result. `known` are the [`Ledger::known_bounds`] from
+    /// when it was requested, or the bounds in an earlier response to the same reader.
     pub(super) fn bounds(&self, topic_id: TopicId, fetched: &FetchedPartition, known: KnownBounds) {
         let (start, end) = (fetched.log_start_offset, fetched.end_offset);
         let mut topics = self.topics.borrow_mut();
@@ -292,8 +294,8 @@ impl Ledger {
         self.check(checked.map_err(|fault| topics.named(topic_id, fetched.partition, fault)));
     }
 
-    /// Batches that a fetch brought: offsets without gaps, records that were sent. Gives offset and
-    /// timestamp of each.
+    /// Checks that fetched batches have contiguous offsets and only records that were sent. Returns
+    /// each record's offset and timestamp.
     pub(super) fn read(
         &self,
         topic_id: TopicId,
@@ -354,26 +356,26 @@ impl Ledger {
         times
     }
 
-    /// A reader has got something that is no sound batch: brokers check what they read, too.
+    /// Reports a corrupt batch that reached a reader, although brokers verify what they read.
     pub(super) fn got_damage(&self, error: &ClientError) {
         if !self.is_disk_suspect.get() {
             self.violated(Invariant::Sent.broken(error.to_string()));
         }
     }
 
-    /// Whether the disk has damaged a partition of one of these topics.
+    /// Returns whether a partition of one of these topics was corrupted.
     pub(super) fn may_be_damaged(&self, topic_ids: impl IntoIterator<Item = TopicId>) -> bool {
         let topics = self.topics.borrow();
         let mut known = topic_ids.into_iter().filter_map(|id| topics.get(id));
         known.any(|topic| topic.partitions.iter().any(|p| p.is_damaged()))
     }
 
-    /// No broker serves any more, or not for long.
+    /// Records that the broker has stopped serving, or is about to.
     pub(super) fn broker_leaves(&self, now: Monotonic) {
         self.away_since.set(self.away_since.get().or(Some(now)));
     }
 
-    /// The machine of the broker has lost its power, and no client has an answer left from before.
+    /// Records a power cut of the broker's machine. No client may still hold an earlier response.
     pub(super) fn power_cut(&self) {
         self.power_cut_count.set(self.power_cut_count.get() + 1);
         self.loss_count.set(self.loss_count.get() + 1);
@@ -387,8 +389,8 @@ impl Ledger {
             .for_each(|partition| partition.power_cut());
     }
 
-    /// A broker serves what it has found. What is in a directory that is offline was not recovered
-    /// (`is_all_open`), nor is a log that stays closed.
+    /// Records that a broker has begun to serve. Logs that stay offline were not recovered, nor
+    /// were those in an offline directory (`is_all_open`).
     pub(super) fn opened(&self, is_all_open: bool) {
         self.away_since.set(None);
         self.served.notify_all();
@@ -410,12 +412,12 @@ impl Ledger {
         }
     }
 
-    /// Whether the disk has damaged anything.
+    /// Returns whether any log was corrupted.
     pub(super) fn has_damage(&self) -> bool {
         !self.damaged_logs.borrow().is_empty()
     }
 
-    /// A file of the log in this directory was damaged.
+    /// Records the corruption of a file of the log in this directory.
     pub(super) fn damaged(
         &self,
         log: &Path,
@@ -430,7 +432,7 @@ impl Ledger {
         }
     }
 
-    /// Takes in what brokers have told of damage.
+    /// Processes the brokers' corruption reports.
     pub(super) fn note_reports(&self) -> Told {
         let mut told = Told::default();
         for report in self.landmarks.take_reports() {
@@ -466,10 +468,10 @@ impl Ledger {
     }
 }
 
-/// What brokers have told of damage since it was last asked for, by the directories of the logs.
+/// The corruption that brokers have reported since the last call, by the logs' directories.
 #[derive(Default)]
 pub(super) struct Told {
-    /// Where a log ends since a cut.
+    /// The end offset of each truncated log.
     cuts: BTreeMap<PathBuf, Offset>,
     offline: BTreeSet<PathBuf>,
 }

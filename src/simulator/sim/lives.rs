@@ -1,4 +1,4 @@
-//! The brokers of a seed, one after the other, and what befalls them.
+//! Runs the successive broker incarnations of a seed, and injects their faults.
 
 #[cfg(test)]
 mod broken_promises;
@@ -40,41 +40,42 @@ use super::tiering::{Store, is_tiered_seed};
 use super::transactions::World;
 use crate::sim::shard_moves::{FIRST_FOLDING_SEED, ShardMoves};
 
-/// Steps of the world within which whatever is waited for must come.
+/// The most simulator steps that any wait may take.
 const STEP_COUNT_MAX: u64 = 5_000_000;
 
-/// How long a start, a stop or the last answers may take, in virtual time.
+/// How long startup, shutdown or the last responses may take, in virtual time.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// What clients need after their connections were reset, to have acted on every answer they had.
+/// The time that clients need, after their connections are reset, to process all responses that
+/// they have received.
 const CLIENTS_SETTLE: Duration = Duration::from_millis(5);
 
-/// Brokers of a seed at most, however little its clients can do.
+/// The most broker incarnations of a seed, however little progress its clients make.
 const LIFE_COUNT_MAX: u64 = 1_000;
 
-/// Operations of clients in one life at most, so that a seed has several.
+/// The most client operations in one incarnation, so that a seed has several.
 const STEPS_PER_LIFE_MAX: u64 = 80;
 
-/// Slices of a life, and how long each is.
+/// The most time slices of an incarnation, and the length of each.
 const SLICE_COUNT_MAX: u64 = 12;
 const SLICE_MS_MAX: u64 = 12;
 
-/// How much slower everything goes in a calm life, in which checkpoints of seconds come.
+/// The slowdown of a calm incarnation, which lets checkpoints with intervals of seconds occur.
 const CALM_PACE: u32 = 200;
 
-/// One seed of so many has a second log directory.
+/// One in this many seeds has a second log directory.
 const SECOND_DIRECTORY_EVERY: u64 = 3;
 
 /// Each seed runs with one of these values of `fetch.path`.
 const FETCH_PATHS: [&str; 4] = ["auto", "sendfile", "splice", "direct"];
 
-/// One life of so many has a disk that fails where names are looked up or changed.
+/// In one of this many incarnations, the disk fails operations that look up or change file names.
 const NAME_ERRORS_EVERY: u64 = 4;
 
-/// Steps of the world of a life that ends before its broker serves.
+/// The most simulator steps of an incarnation that ends before its broker serves.
 const EARLY_STEPS_MAX: u64 = 800;
 
-/// Bytes of the disk when it is made full: less than is on it.
+/// The capacity, in bytes, that makes the disk full. It is less than the disk's contents.
 const FULL_DISK_SIZE: u64 = 64 << 10;
 const DISK_SIZE: u64 = 64 << 30;
 
@@ -91,19 +92,19 @@ pub(super) enum Workload {
     },
 }
 
-/// One process of the broker.
+/// One broker incarnation.
 struct Life {
     process: ProcessId,
     stop: StopSignal,
     /// Clients can connect.
     is_serving: Arc<AtomicBool>,
-    /// The checker was told of it.
+    /// The checker knows that the broker serves.
     is_told: Cell<bool>,
     /// How each shard ended.
     ends: Rc<RefCell<Vec<Result<(), ShardError>>>>,
-    /// When it began.
+    /// The fault counts when the incarnation began.
     faults: FaultCounts,
-    /// Partitions that were not opened, when it began.
+    /// The count of partitions that had failed to open when the incarnation began.
     offline_count: u64,
 }
 
@@ -120,13 +121,13 @@ pub(super) struct Driver {
     ledger: Rc<Ledger>,
     transactions: Option<Rc<World>>,
     chaos: Random,
-    /// What befalls a second log directory.
+    /// Draws the faults of a second log directory.
     directories: Random,
-    /// What the disk damages.
+    /// Draws the corruption of segments.
     damages: Random,
-    /// What it damages beside the segments.
+    /// Draws the corruption of other files.
     small_files: Random,
-    /// Where names cannot be looked up or changed.
+    /// Draws the failures of operations on file names.
     names: Random,
     swarm: Swarm,
     shard_moves: ShardMoves,
@@ -136,7 +137,7 @@ pub(super) struct Driver {
     client_machine: MachineId,
     clients: ProcessId,
     shard_count: u64,
-    /// The last life ended by a kill or a power cut.
+    /// The last incarnation ended with a kill or a power cut.
     was_interrupted: bool,
     is_network_cut: bool,
     is_disk_full: bool,
@@ -274,7 +275,7 @@ impl Driver {
         }
     }
 
-    /// Lives until the clients have done so many steps, then the verdict.
+    /// Runs incarnations until the clients have done `steps` operations, and then the final checks.
     pub(super) fn run(&mut self, steps: u64) {
         self.start_store_outages();
         for _ in 0..LIFE_COUNT_MAX {
@@ -285,7 +286,7 @@ impl Driver {
         }
         self.sim.set_faults(FaultPlan::none());
         if self.is_stuck() {
-            // Until nobody waits for the disk any more.
+            // Let all stuck disk operations end.
             self.sim.run_for(STUCK_DISK_DURATION_MAX);
             self.once_stuck_count = self.sim.fault_counts().stuck_operations;
         }
@@ -387,7 +388,7 @@ impl Driver {
         }
     }
 
-    /// Damages what is on the disk, if the seed does so.
+    /// Corrupts data on the disk, if the seed has such faults.
     fn damage(&mut self) {
         if let Some(fault) = self.swarm.damage(&mut self.damages) {
             let random = &mut self.damages;
@@ -395,7 +396,8 @@ impl Driver {
         }
     }
 
-    /// In every other life only the second of two log directories has errors, and often.
+    /// In half of the incarnations, confines errors to the second of two log directories and makes
+    /// them frequent.
     fn spoil_second_directory(&mut self, plan: &mut FaultPlan) {
         let second = self.ledger.scenario.second_directory();
         let Some(second) = second.filter(|_| self.directories.coin()) else {
@@ -411,7 +413,7 @@ impl Driver {
         }
     }
 
-    /// A life in which nothing fails: all clients come to their end, and everything is inspected.
+    /// Runs an incarnation without faults, in which all clients finish and everything is inspected.
     fn last_life(&mut self) {
         self.ledger.pace.set(1);
         // Clients must finish even while the store is down.
@@ -424,7 +426,7 @@ impl Driver {
         });
         if !self.sim.is_running(life.process) {
             self.ended_by_itself(&life);
-            // Whatever excuses an end, nothing was read.
+            // Even an exit with a valid cause is a violation, because nothing was inspected.
             return ledger
                 .violated(Invariant::Process.broken("the broker exited after faults stopped"));
         }
@@ -469,7 +471,7 @@ impl Driver {
         self.ledger.life.set(self.ledger.life.get() + 1);
         self.ledger.groups.borrow_mut().broker_starts();
         if self.ledger.has_damage() {
-            // What recovery may cut now is not heard of any more behind that.
+            // Afterwards, no client reports records that this recovery may truncate.
             self.settle_clients();
         }
         let stop = StopSignal::new();
@@ -509,8 +511,8 @@ impl Driver {
         }
     }
 
-    /// Lets the world go on until a condition holds, the broker ends, something is wrong, or so
-    /// many steps or so much time are over.
+    /// Runs the simulation until `condition` holds, the broker exits, a violation occurs, or the
+    /// limit of steps or time is reached.
     fn go_on(&self, life: &Life, count: u64, time: Duration, condition: impl Fn(&Life) -> bool) {
         let until = self.sim.now() + time;
         for _ in 0..count {
@@ -527,7 +529,7 @@ impl Driver {
         }
     }
 
-    /// A broker has begun to serve; not for long if it was told to stop meanwhile.
+    /// Records that a broker has begun to serve, which is brief if it was stopped meanwhile.
     fn serves(&self, life: &Life) {
         let offline_count = self.ledger.landmarks.count(Landmark::PartitionOffline);
         self.ledger.opened(offline_count == life.offline_count);
@@ -537,7 +539,7 @@ impl Driver {
         logging::debug!("{} ns: serving", self.sim.now().0);
     }
 
-    /// Something between two slices of a life.
+    /// Injects or heals a fault between two slices of an incarnation.
     fn disturb(&mut self, life: &Life) {
         self.note_disk(life);
         if self.is_network_cut && self.chaos.coin() {
@@ -624,7 +626,7 @@ impl Driver {
         self.heal();
         self.sim.set_disk_slowness(BROKER, 1);
         let was_serving = life.is_serving();
-        // While a stop waits for a disk that hangs nobody can do anything.
+        // Clients can do nothing while shutdown waits for a hung disk.
         self.ledger.broker_leaves(self.sim.now());
         match ending {
             _ if !self.sim.is_running(life.process) => self.ended_by_itself(life),
@@ -643,8 +645,8 @@ impl Driver {
         self.note_disk(life);
         let flush_errors = self.sim.fault_counts().flush_errors - life.faults.flush_errors
             + self.sim.take_failed_durable_writes();
-        // What a failed flush has dropped is still read but never becomes durable: only a machine
-        // that starts anew shows what there is.
+        // Data that a failed flush has dropped stays readable but never becomes durable. Only a
+        // reboot shows what the disk has.
         if ending == Ending::PowerCut || flush_errors > 0 {
             self.power_cut();
         }
@@ -657,7 +659,7 @@ impl Driver {
         self.ledger.power_cut();
     }
 
-    /// Lets the clients act on every answer that they have; no more of the last broker's come.
+    /// Lets the clients process the responses that they have. No more arrive from the last broker.
     fn settle_clients(&self) {
         self.sim.reset_connections(self.clients);
         self.sim.run_for(CLIENTS_SETTLE);
@@ -674,7 +676,7 @@ impl Driver {
         self.ended_by_itself(life);
     }
 
-    /// A broker that has ended may have failed only because of its disk.
+    /// Checks a broker that has exited. Only its disk may have made it fail.
     fn ended_by_itself(&mut self, life: &Life) {
         let failure = life.ends.borrow().iter().find_map(|end| end.clone().err());
         self.was_interrupted = failure.is_some();
@@ -707,7 +709,7 @@ impl Driver {
         errors(&self.sim.fault_counts()) > errors(&life.faults) || self.is_stuck()
     }
 
-    /// Whether an operation may still be under way that nobody waits for any more.
+    /// Returns whether an abandoned disk operation may still be in progress.
     fn is_stuck(&self) -> bool {
         self.sim.fault_counts().stuck_operations > self.once_stuck_count
     }

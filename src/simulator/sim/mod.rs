@@ -1,20 +1,20 @@
 //! The whole broker in a simulated world: all shards with their real handlers and real logs on
-//! [`io::sim`](ringlog_runtime::io::sim), clients that reach it by frames, and a checker of what
-//! was promised.
+//! [`io::sim`](ringlog_runtime::io::sim), clients that reach it by frames, and a checker of its
+//! guarantees.
 //!
-//! [`run_seed`] plays one seed: brokers live one after the other on one disk, each until it is
-//! stopped, killed, or its machine loses the power, while the clients go on. In the end nothing
-//! fails any more, and everything that was acknowledged must be there.
+//! [`run_seed`] runs one seed. Brokers run one after another on one disk, each until it is stopped,
+//! is killed or loses power, while the clients continue. At the end, faults stop and every
+//! acknowledged record must be present.
 //!
 //! | file | what is in it |
 //! |---|---|
 //! | `run` | one seed from its beginning to its verdict |
-//! | `lives` | the brokers, one after the other, and what befalls them |
+//! | `lives` | the successive broker incarnations and their faults |
 //! | `scenario` | what a seed draws before it begins |
 //! | `group_plan` | the consumer groups of a seed |
 //! | `swarm` | which faults a seed has |
-//! | `damage`, `small_files` | a disk that rots and lies |
-//! | `clients/` | who sends and reads what |
+//! | `damage`, `small_files` | disk corruption |
+//! | `clients/` | the simulated clients |
 //! | `compaction/` | a compacted topic with its own client and checks |
 //! | `cluster/` | a separate simulation of several nodes: [`run_cluster_seed`] |
 //! | `operator/` | a separate simulation of an operator who rearranges a broker's files |
@@ -23,7 +23,7 @@
 //! | `directed` | what the directed test of a break flag must show |
 //! | `segments` | reads replicas directly from the simulated disks |
 //! | `shard_moves` | the seeds that move partitions between shards |
-//! | `wire` | frames made by hand |
+//! | `wire` | raw frames over one connection |
 //! | `checker/` | the invariants |
 //! | `ledger` | what clients and driver share |
 //! | `regular` | the sizes of a seed with equal batches |
@@ -33,11 +33,11 @@
 //! The test `tests/sim/broker.rs` and `ringlog sim --seed N` run the same code.
 //!
 //! # Non-obvious
-//! - A client that holds an answer from before a power cut must not report it as one from after it:
-//!   the driver resets all connections and lets the clients finish what they have before it tells
-//!   the checker of the cut; what may wait longer compares `power_cut_count`.
-//! - An answer to something that was sent by name counts only if the name stands for the same topic
-//!   as when it was sent.
+//! - A client must not report a response from before a power cut as one from after it. The driver
+//!   therefore resets all connections and lets the clients process their responses before it
+//!   notifies the checker. Clients that may wait longer compare `power_cut_count`.
+//! - The response to a request by topic name counts only if the name still refers to the same
+//!   topic.
 
 mod checker;
 mod clients;

@@ -1,4 +1,4 @@
-//! One seed, from its beginning to its verdict.
+//! Runs one seed and returns its outcome.
 
 use ringlog_broker::shard::Broken;
 use ringlog_runtime::io::sim::Random;
@@ -8,22 +8,22 @@ use super::lives::{Driver, Workload};
 use super::swarm::{Fault, FaultSet, Swarm};
 use super::tally::Tally;
 
-/// What to run.
+/// The options of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct SeedOptions {
     pub seed: u64,
-    /// Operations of clients after which the seed comes to its end.
+    /// The number of client operations after which the seed ends.
     pub steps: u64,
-    /// Keep what happened as text: [`Outcome::trace`].
+    /// Whether to fill [`Outcome::trace`].
     pub keep_trace: bool,
     /// Faults that are left out.
     pub without: FaultSet,
-    /// For a canary: what the broker does wrong.
+    /// The bugs to inject into the broker, to test the checkers.
     pub broken: Broken,
 }
 
 impl SeedOptions {
-    /// Operations of clients in a seed, unless somebody wants more or fewer.
+    /// The default number of client operations in a seed.
     pub const STEPS_DEFAULT: u64 = 600;
 
     pub fn new(seed: u64) -> SeedOptions {
@@ -36,7 +36,7 @@ impl SeedOptions {
         }
     }
 
-    /// What to type to play the seed again.
+    /// Returns the command line that reproduces the seed.
     pub fn command(&self) -> String {
         let (seed, steps) = (self.seed, self.steps);
         let without: Vec<&str> = self.without.iter().map(Fault::name).collect();
@@ -48,25 +48,25 @@ impl SeedOptions {
     }
 }
 
-/// What a seed has shown.
+/// The result of a seed.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The promise that was not kept, with what was seen instead.
+    /// The violated invariant, and what was observed.
     pub violation: Option<Violation>,
-    /// Those that the seed has drawn.
+    /// The faults that the seed has drawn.
     pub faults: FaultSet,
     pub tally: Tally,
-    /// Two runs of one seed have the same.
+    /// Identical for two runs of one seed.
     pub trace_hash: u64,
-    /// A line for each thing that happened, if it was kept.
+    /// One line per event, if the trace was kept.
     pub trace: Option<String>,
-    /// Operations of clients.
+    /// The number of client operations.
     pub steps: u64,
-    /// Brokers that lived one after the other.
+    /// The number of broker incarnations.
     pub lives: u64,
     /// Steps of the simulated world.
     pub world_steps: u64,
-    /// How long it took in there, in nanoseconds.
+    /// The simulated duration, in nanoseconds.
     pub virtual_nanos: u64,
 }
 
@@ -76,10 +76,10 @@ pub fn faults_of(options: &SeedOptions) -> FaultSet {
     Swarm::draw(&mut random, options.without).faults()
 }
 
-/// Plays a seed. What is wrong ends it.
+/// Runs a seed. The first violation ends it.
 ///
 /// # Panics
-/// Where the broker's own assertions do, with the seed on standard error.
+/// If one of the broker's own assertions fails. The seed is written to standard error.
 pub fn run_seed(options: &SeedOptions) -> Outcome {
     let mut driver = Driver::new(options);
     driver.run(options.steps);

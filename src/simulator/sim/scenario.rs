@@ -1,4 +1,4 @@
-//! What a seed draws before it begins: the broker's settings, the topics, the clients.
+//! The broker settings, topics and clients that a seed draws before it begins.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -21,13 +21,13 @@ const PORT: u16 = 9092;
 const DIRECTORY: &str = "/data/ringlog";
 const SECOND_DIRECTORY: &str = "/second/ringlog";
 
-/// What begins the name of a topic that its first use creates.
+/// The name prefix of auto-created topics.
 const AUTO_PREFIX: &str = "auto-";
 
-/// Number of partitions of a topic that its first use creates.
+/// The number of partitions of an auto-created topic.
 const AUTO_PARTITION_COUNT: usize = 2;
 
-/// One seed of so many has a log that rolls and deletes many segments.
+/// One in this many seeds has a log that rolls and deletes many segments.
 const TURNOVER_EVERY: u64 = 4;
 
 /// The shortest interval of the tiering task. Most brokers run for under 100 ms.
@@ -168,7 +168,7 @@ impl Scenario {
             },
             format!("num.partitions={AUTO_PARTITION_COUNT}"),
             format!("shard.tail.cache.bytes={tail_cache_bytes}"),
-            // What clients have deleted goes while they are there.
+            // Remove deleted records from disk while the clients still run.
             format!("log.retention.check.interval.ms={}", 50 << random.below(8)),
             format!("fetch.path={fetch_path}"),
             "message.max.bytes=65536".to_owned(),
@@ -335,7 +335,7 @@ impl Scenario {
         self.config.log_dirs.get(1).map(PathBuf::as_path)
     }
 
-    /// Number of partitions of a topic, and whether it is in class P, by its name.
+    /// Returns a topic's number of partitions, and whether it is power-safe.
     pub(super) fn expected(&self, name: &str) -> Option<(usize, bool)> {
         if name.starts_with(AUTO_PREFIX) {
             return Some((AUTO_PARTITION_COUNT, true));

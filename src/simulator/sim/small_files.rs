@@ -1,5 +1,5 @@
-//! Bits that flip in the small files beside the segments, between two lives of a broker. None of
-//! that may cost a record, and hardly any of it may be noticed (docs/testing.md).
+//! Flips bits in the small files next to the segments, between two broker incarnations. That must
+//! lose no record, and should hardly ever be noticeable (docs/testing.md).
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use super::damage::{PARTITION_METADATA, draw_log};
 use super::ledger::Ledger;
 use super::tally::State;
 
-/// One flip of so many hits a file of the log directory.
+/// One in this many flips hits a file of the log directory.
 const DIRECTORY_EVERY: u64 = 8;
 
 /// Kafka's checkpoint files of a log directory.
@@ -20,7 +20,7 @@ const DIRECTORY_FILES: [&str; 2] = [
     "log-start-offset-checkpoint",
 ];
 
-/// Flips bits of one byte in a drawn small file; not always, since there may be none.
+/// Flips bits of one byte in a random small file, if there is one.
 pub(super) fn rot((sim, machine): (&Simulation, MachineId), ledger: &Ledger, random: &mut Random) {
     if random.below(DIRECTORY_EVERY) == 0 {
         let directories = &ledger.scenario.config.log_dirs;
@@ -40,7 +40,7 @@ pub(super) fn rot((sim, machine): (&Simulation, MachineId), ledger: &Ledger, ran
     }
 }
 
-/// Of each kind as often as of any other, however many segments there are.
+/// Draws a file. All kinds are equally likely, however many segments there are.
 fn draw_file(
     (sim, machine): (&Simulation, MachineId),
     random: &mut Random,
@@ -64,7 +64,7 @@ fn draw_file(
     Some(log.join(name))
 }
 
-/// Whether there was something to flip.
+/// Flips bits in a file, and returns whether it had any nonzero byte to corrupt.
 fn flip(
     (sim, machine): (&Simulation, MachineId),
     ledger: &Ledger,

@@ -14,10 +14,10 @@ macro_rules! faults {
         }
 
         impl Fault {
-            /// All of them.
+            /// All faults.
             pub const ALL: &[Fault] = &[$(Fault::$variant,)*];
 
-            /// As `ringlog sim --without` takes it.
+            /// Returns the name that `ringlog sim --without` accepts.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Fault::$variant => $name,)*
@@ -30,7 +30,7 @@ macro_rules! faults {
 faults! {
     /// kill -9; writes that were under way land late.
     Kill, "kill";
-    /// A drawn part of what was not flushed is lost.
+    /// A random part of the unflushed data is lost.
     PowerCut, "power-cut";
     Pause, "pause";
     SlowDisk, "slow-disk";
@@ -41,26 +41,26 @@ faults! {
     FlushError, "flush-error";
     FullDisk, "full-disk";
     BitRot, "bit-rot";
-    /// A write that had succeeded is not there.
+    /// A completed write is missing.
     LostWrite, "lost-write";
-    /// A write that had succeeded is somewhere else.
+    /// A completed write has landed at another position.
     MisdirectedWrite, "misdirected-write";
     ClockJump, "clock-jump";
     ClockDrift, "clock-drift";
     ConnectionReset, "connection-reset";
     ConnectionRefused, "connection-refused";
     PacketDelay, "packet-delay";
-    /// A connection of which one end is gone, or out of reach, and the other is not told.
+    /// One end of a connection is gone or unreachable, and the other is not notified.
     HalfOpen, "half-open";
     /// Nothing comes through, in one direction or both.
     NetworkCut, "network-cut";
-    /// Flipped bits in what is beside the segments.
+    /// Flipped bits in files other than segments.
     SmallFileRot, "small-file-rot";
-    /// EIO where a file is opened, made, removed, renamed, listed or cut.
+    /// EIO when a file is opened, created, removed, renamed, listed or truncated.
     NameError, "name-error";
 }
 
-/// One seed of so many has a disk that damages what it holds: the checker can demand less then.
+/// Only one in this many seeds has disk corruption, because it weakens the checks.
 const DAMAGE_EVERY: u64 = 4;
 
 const DAMAGES: [Fault; 3] = [Fault::BitRot, Fault::LostWrite, Fault::MisdirectedWrite];
@@ -79,12 +79,12 @@ const NETWORK_FAULTS: [Fault; 3] = [
     Fault::PacketDelay,
 ];
 
-/// Some classes of faults.
+/// A set of fault classes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct FaultSet(u32);
 
 impl FaultSet {
-    /// None.
+    /// The empty set.
     pub const EMPTY: FaultSet = FaultSet(0);
 
     pub fn with(self, fault: Fault) -> FaultSet {
@@ -132,13 +132,13 @@ impl FromStr for Fault {
     }
 }
 
-/// The faults of a seed, and those that befall one life of a broker.
+/// The faults of a seed, from which those of each broker incarnation are drawn.
 pub(super) struct Swarm {
     faults: FaultSet,
 }
 
 impl Swarm {
-    /// Draws them, less those that are left out.
+    /// Draws a seed's faults, except those in `without`.
     pub(super) fn draw(random: &mut Random, without: FaultSet) -> Swarm {
         let is_damaged = random.below(DAMAGE_EVERY) == 0;
         let drawn = Fault::ALL.iter().copied();
@@ -157,18 +157,18 @@ impl Swarm {
         self.faults.has(fault)
     }
 
-    /// One of some faults, of those that the seed has.
+    /// Draws one of `faults`, and returns it if the seed has it.
     fn one_of(&self, faults: &[Fault], random: &mut Random) -> Option<Fault> {
         let drawn = faults[random.below(faults.len() as u64) as usize];
         Some(drawn).filter(|fault| self.has(*fault))
     }
 
-    /// What damages the disk, if anything does now.
+    /// Draws the corruption to inject now, if any.
     pub(super) fn damage(&self, random: &mut Random) -> Option<Fault> {
         self.one_of(&DAMAGES, random)
     }
 
-    /// What goes wrong by itself in one life: mostly a disk and a network that work.
+    /// Draws the random faults of one incarnation. Usually the disk and the network work.
     pub(super) fn plan(&self, random: &mut Random) -> FaultPlan {
         let mut plan = FaultPlan::none();
         if random.coin() {

@@ -1,4 +1,5 @@
-//! How often each fault fired and each rare state was reached: what never came was not tested.
+//! Counts how often each fault fired and each rare state was reached. A count of zero means that it
+//! was not tested.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,8 +31,7 @@ pub(super) use events;
 
 macro_rules! states {
     ($($(#[doc = $doc:literal])* $variant:ident, $name:literal;)*) => {
-        /// What the driver and the clients see of rare states; the log's own are
-        /// [`Landmark`]s.
+        /// Rare states that the driver and the clients observe. The log's own are [`Landmark`]s.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub(super) enum State {
             $($(#[doc = $doc])* $variant,)*
@@ -46,9 +46,9 @@ macro_rules! states {
 
 states! {
     CleanRestart, "clean restart";
-    /// A start was ended before it was over, and the end before it was no clean one.
+    /// Startup was interrupted while it recovered from an unclean shutdown.
     RecoveryInsideRecovery, "recovery inside recovery";
-    /// A start failed because of the disk.
+    /// Startup failed because of the disk.
     StartFailed, "start failed by the disk";
     /// A broker ended by itself because of the disk.
     EndedByDisk, "broker ended by the disk";
@@ -61,7 +61,7 @@ states! {
     TopicCreated, "topic created";
     TopicAutoCreated, "topic created by use";
     TopicDeleted, "topic deleted";
-    /// Created again while somebody wrote to the one before.
+    /// A topic was recreated while a client wrote to its predecessor.
     TopicRecreatedUnderLoad, "topic recreated under load";
     CreationUnknown, "creation of unknown fate";
     DeletionUnknown, "deletion of unknown fate";
@@ -75,9 +75,9 @@ states! {
     OldIdRefused, "old topic id refused";
     DuplicateAnswered, "duplicate answered";
     DuplicateAfterRestart, "duplicate answered after restart";
-    /// A batch that was sent before, answered for the first time by a later broker.
+    /// A batch got its first response from a later broker incarnation.
     RetryAcrossRestart, "retry across a restart";
-    /// In class K, by a power cut.
+    /// A power cut lost a sequence in kill-safe mode.
     SequenceLost, "sequence lost to a power cut";
     HalfFrame, "half frame";
     CutMidRequest, "connection cut mid-request";
@@ -96,7 +96,7 @@ states! {
     RotInTopicId, "bit rot in a topic id";
     RotInCheckpoint, "bit rot in a checkpoint";
     RotInIndex, "bit rot in an index";
-    /// Files that nobody reads as long as others are whole.
+    /// Bit rot in a file that is not read while others are intact.
     RotInCopy, "bit rot in a copy";
     DamageRefused, "damage found by the broker";
     DamageOffline, "partition offline by damage";
@@ -195,7 +195,7 @@ impl Tally {
         }
     }
 
-    /// The ends of processes, and what befell writes and flushes.
+    /// Adds the counts of process terminations, and of write and flush faults.
     pub fn add_disk_faults(&mut self, counts: &FaultCounts) {
         let faults = [
             ("kill", counts.kills),
@@ -226,7 +226,7 @@ impl Tally {
         self.counts.iter().map(|(name, count)| (*name, *count))
     }
 
-    /// What never came.
+    /// Returns the names whose count is zero.
     pub fn missing(&self) -> Vec<&'static str> {
         let missing = self.iter().filter(|(_, count)| *count == 0);
         missing.map(|(name, _)| name).collect()

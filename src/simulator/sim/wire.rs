@@ -1,4 +1,4 @@
-//! Frames made by hand, over one connection: what a client of its own making could send.
+//! Sends raw frames over one connection, as a custom client could.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use ringlog_runtime::io::{Closer, Reactor, Reader, Writer};
 
 use super::checker::{Invariant, Violation};
 
-/// Longest that an answer takes before its connection is given up.
+/// How long to wait for a response before the connection is abandoned.
 pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
@@ -27,8 +27,8 @@ const READ_SIZE_MAX: usize = 64 << 10;
 
 const CLIENT_ID: &str = "by hand";
 
-/// The connection has ended, or its answer did not come in time: nobody knows what became of the
-/// requests in flight.
+/// The connection has ended, or a response has timed out. The outcome of the requests in flight is
+/// unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Lost;
 
@@ -40,7 +40,7 @@ pub(super) struct Wire {
     closer: Closer,
     received: BytesMut,
     next_correlation_id: i32,
-    /// That of the oldest request that was sent and not answered.
+    /// The correlation ID of the oldest request without a response.
     next_answer: i32,
     pub(super) answer_time_max: Duration,
     pub(super) response_size_max: usize,
@@ -87,8 +87,8 @@ impl Wire {
         self.write(frame).await
     }
 
-    /// The answer to the oldest request. An answer that cannot be read is a violation, which the
-    /// outer error tells.
+    /// Receives the response to the oldest request. An unparsable response is a violation, which is
+    /// returned as the outer error.
     pub(super) async fn receive<R: Request>(
         &mut self,
         version: i16,

@@ -1,26 +1,27 @@
-//! What a damaged disk may do to one partition: some offsets cannot be read any more, and recovery
-//! may cut the log there, if it says so. Nobody ever reads anything else than what was written.
+//! The permitted effects of disk corruption on one partition. Some offsets may become unreadable,
+//! and recovery may truncate the log there if it reports that. No reader ever gets data other than
+//! what was written.
 
 use std::ops::Range;
 
 use ringlog_base::types::Offset;
 
-/// Something in a log file that is not as it was written.
+/// One corruption of a log file.
 #[derive(Clone, Debug)]
 pub(in crate::sim) struct Damage {
-    /// From the first batch that is touched to the end of its segment: what lies behind the batch
-    /// may be found only through it.
+    /// From the first affected batch to the end of its segment, because later batches may be
+    /// reachable only through that one.
     pub(in crate::sim) unreadable: Range<Offset>,
-    /// The first batch from which on there are zeros up to the end of the segment, so that nothing
-    /// in it shows that there was more. [`Offset::MAX`] if there is none.
+    /// The first batch from which the segment has only zeros, so that nothing in it shows the loss.
+    /// [`Offset::MAX`] if there is none.
     pub(in crate::sim) silent_from: Offset,
-    /// Nothing in a later segment shows it either.
+    /// No later segment shows the loss either.
     pub(in crate::sim) is_newest: bool,
 }
 
 impl Damage {
-    /// Of the file that says where recovery begins: no record is touched. Recovery may begin
-    /// earlier, or the log stay closed, if somebody is told.
+    /// Corruption of the recovery checkpoint, which affects no record. Recovery may begin earlier,
+    /// or the log may stay offline, provided that this is reported.
     pub(in crate::sim) fn of_checkpoint() -> Damage {
         Damage {
             unreadable: Offset::MAX..Offset::MAX,
@@ -29,19 +30,19 @@ impl Damage {
         }
     }
 
-    /// Whether records that were deleted may be back.
+    /// Returns whether deleted records may reappear.
     pub(super) fn brings_back(&self) -> bool {
         self.unreadable.start == Offset::MAX
     }
 }
 
-/// All that has befallen a partition.
+/// All corruption of one partition.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Damages {
     all: Vec<Damage>,
-    /// Since the last start that served.
+    /// The corruption since a broker last began to serve.
     unjudged: Vec<Damage>,
-    /// The broker has told of it, with file and place.
+    /// The broker has reported the corruption, with its file and position.
     is_reported: bool,
 }
 
@@ -54,8 +55,8 @@ impl Damages {
         self.unjudged.push(damage);
     }
 
-    /// Zeros are all that is left from `offset` on. If a segment began there, the one before it
-    /// is the newest that shows anything, and nothing shows what it has lost at its end.
+    /// Records that only zeros remain from `offset` on. If a segment began there, the previous one
+    /// is now the newest with data, and nothing shows a loss at its end.
     fn ends_before(&mut self, offset: Offset) {
         for damage in &mut self.all {
             if !damage.is_newest && damage.unreadable.end == offset {
@@ -65,15 +66,16 @@ impl Damages {
         }
     }
 
-    /// The recovery point goes back. It may have been all that showed that a lost write was not the
-    /// log's end, if no record from there on was seen since: none was from `seen_end` on.
+    /// Handles a recovery point that has moved back. It may have been the only evidence that a lost
+    /// write was not the log's end, unless a later record was seen since. No record was seen from
+    /// `seen_end` on.
     pub(super) fn judge_again(&mut self, seen_end: Offset) {
         let at_end = self.all.iter().filter(|damage| damage.is_newest);
         let silent = at_end.filter(|damage| (seen_end..Offset::MAX).contains(&damage.silent_from));
         self.unjudged.extend(silent.cloned());
     }
 
-    /// Whether a segment is among what is damaged.
+    /// Returns whether any segment is corrupt.
     pub(super) fn touch_records(&self) -> bool {
         !self.all.iter().all(Damage::brings_back)
     }
@@ -90,15 +92,16 @@ impl Damages {
         self.is_reported
     }
 
-    /// Where reading may go on if it fails at `offset`; `None` where it may not fail.
+    /// Returns where reading may resume after a failure at `offset`, or `None` if it must not fail
+    /// there.
     pub(super) fn readable_behind(&self, offset: Offset) -> Option<Offset> {
         let here = self.all.iter().map(|damage| &damage.unreadable);
         let here = here.filter(|unreadable| unreadable.contains(&offset));
         here.map(|unreadable| unreadable.end).max()
     }
 
-    /// A broker serves, and recovery has told of a cut at `cut_end` or of none: from which offset
-    /// on records may be gone.
+    /// Returns the offset from which records may be lost, once a broker serves. `cut_end` is where
+    /// recovery has reported a truncation, if it has.
     pub(super) fn judge(&mut self, cut_end: Option<Offset>) -> Option<Offset> {
         let unjudged = std::mem::take(&mut self.unjudged);
         let silent = unjudged.iter().filter(|damage| damage.is_newest);
@@ -112,8 +115,8 @@ impl Damages {
         [silent, cut].into_iter().flatten().min()
     }
 
-    /// The log may end at `offset` now, or anywhere behind it: what is appended there goes into the
-    /// segment that has the end, and may be found only through what is damaged of it.
+    /// Records that the log may now end at or after `offset`. New records go into the segment that
+    /// has the end, and may be reachable only through its corrupt part.
     pub(super) fn may_end_from(&mut self, offset: Offset) {
         for damage in self.all.iter_mut().chain(&mut self.unjudged) {
             if damage.unreadable.end >= offset {
@@ -123,7 +126,7 @@ impl Damages {
         }
     }
 
-    /// What was behind damage may be gone, and with it what showed that.
+    /// A power cut may remove the data after a corruption, which was the evidence for it.
     pub(super) fn power_cut(&mut self) {
         for damage in &mut self.unjudged {
             if damage.is_newest {

@@ -1,20 +1,20 @@
-//! What must hold, by name, and what is said when it does not.
+//! The named invariants, and their violations.
 
 use std::fmt;
 
 macro_rules! invariants {
     ($($(#[doc = $doc:literal])* $variant:ident, $name:literal;)*) => {
-        /// A promise that the simulation checks.
+        /// A guarantee that the simulation checks.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum Invariant {
             $($(#[doc = $doc])* $variant,)*
         }
 
         impl Invariant {
-            /// All of them.
+            /// All invariants.
             pub const ALL: &[Invariant] = &[$(Invariant::$variant,)*];
 
-            /// As a sentence without its verb's end, for reports.
+            /// Returns the invariant's description, for reports.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Invariant::$variant => $name,)*
@@ -25,46 +25,46 @@ macro_rules! invariants {
 }
 
 invariants! {
-    /// What was acknowledged or read is there.
+    /// Records that were acknowledged or read stay in the log.
     Kept, "acknowledged records are never lost";
     /// An offset that was seen holds the same record for ever.
     Unchanged, "the record at an offset never changes";
-    /// Idempotent records are there once.
+    /// Each record of an idempotent producer is stored once.
     Once, "no record is duplicated";
     /// The records of an idempotent producer are in the order of sending.
     InOrder, "records keep their producer's order";
-    /// Offsets that a reader gets follow each other.
+    /// A reader gets consecutive offsets.
     Contiguous, "offsets are contiguous";
-    /// Nobody reads what was never sent, or other bytes than were sent.
+    /// Readers get only records that were sent, with their bytes unchanged.
     Sent, "consumers receive only what was produced";
     /// No high watermark is below one that was seen.
     HighWatermark, "the high watermark never decreases";
-    /// A log starts where deletions have left it, and never before where it has started.
+    /// The log start offset reflects deletions, and never decreases.
     LogStart, "the log start offset follows deletions and never decreases";
-    /// A batch that is sent again gets the offset that it has.
+    /// A retried batch gets its original offset.
     OriginalOffset, "a retry gets the original offset";
-    /// Topics and partitions are there from their creation to their deletion.
+    /// Topics and partitions exist from their creation to their deletion.
     Topics, "topics exist until they are deleted";
-    /// What a setting was set to is what it is.
+    /// A setting has the value that it was last given.
     Settings, "settings keep their assigned values";
-    /// The id of a deleted topic is refused.
+    /// The ID of a deleted topic is rejected.
     DeletedIds, "the id of a deleted topic is rejected";
-    /// Answers can be read and are those to the requests.
+    /// Responses can be parsed, and match their requests.
     Answers, "responses match their requests";
-    /// What may be done is not refused.
+    /// Valid requests are not rejected.
     NotRefused, "valid requests are not rejected";
-    /// A broker ends when it is stopped, and by itself only because of its disk.
+    /// A broker exits only when it is stopped or its disk fails.
     Process, "the broker exits only when expected";
-    /// When nothing fails any more all work comes to its end.
+    /// All work completes once faults stop.
     Liveness, "all work completes once faults stop";
-    /// What a damaged disk has taken is told before anything is cut.
+    /// Records lost to corruption are reported before the log is truncated.
     NotCutSilently, "truncation is always reported";
-    /// What is refused because of damage is told with its file and place.
+    /// Corruption that makes a request fail is reported with its file and position.
     DamageReported, "corruption is reported with its file and position";
 }
 
 impl Invariant {
-    /// It does not hold: `text` says what was seen.
+    /// Creates a violation of this invariant. `text` describes what was observed.
     pub(in crate::sim) fn broken(self, text: impl Into<String>) -> Violation {
         Violation {
             invariant: self,
@@ -73,7 +73,7 @@ impl Invariant {
     }
 }
 
-/// A promise that was not kept, with what was seen instead.
+/// A violated invariant, and what was observed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
     pub invariant: Invariant,

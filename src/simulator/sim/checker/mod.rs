@@ -1,16 +1,16 @@
-//! What must hold, whatever a seed does: kept outside of the simulated world, told by the clients
-//! what they sent, what was acknowledged and what they read.
+//! Checks the invariants of every seed. The checkers run outside the simulated world, and clients
+//! report to them what they sent, what was acknowledged and what they read.
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `records` | what was sent: who, in which order, with what promise, and the bytes of a record |
+//! | `records` | the sent records: their producer, order, guarantee and bytes |
 //! | `partition` | which record is at which offset, and what must survive |
-//! | `invariant` | the promises by name |
-//! | `damage` | what a damaged disk may do to a partition |
+//! | `invariant` | the named invariants |
+//! | `damage` | the permitted effects of disk corruption on a partition |
 //! | `groups/` | committed offsets, partition owners and epochs of consumer groups |
 //! | `topics` | which topics there are, by name and id; deleted ones stay deleted |
 //!
-//! Every check returns the promise that is not kept, with a sentence that says what is wrong.
+//! A failed check returns the violated invariant, with a sentence that describes the problem.
 
 mod damage;
 mod groups;

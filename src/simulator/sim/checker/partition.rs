@@ -1,9 +1,9 @@
-//! One partition: which record is at which offset.
+//! Checks which record is at which offset of one partition.
 //!
-//! What was acknowledged or read is a fact: this record is at this offset. A power cut makes those
-//! facts doubtful that nothing had made durable, from some offset on: a log is cut at one place.
-//! One that is seen again is certain again; one that is contradicted takes those behind it with it
-//! that are as old.
+//! An acknowledgement or a read establishes a *fact*: this record is at this offset. A power cut
+//! makes the facts that were not durable *doubtful*, from some offset on, because a log is
+//! truncated at a single point. A doubtful fact that is seen again becomes certain. One that is
+//! contradicted is dropped, along with the facts at higher offsets that predate the same power cut.
 
 #[cfg(test)]
 mod tests;
@@ -17,12 +17,12 @@ use super::damage::{Damage, Damages};
 use super::invariant::{Invariant, Violation};
 use super::records::{Guarantee, Record};
 
-/// What a fact survives.
+/// The failures that a fact survives.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::sim) enum Survives {
-    /// The end of the process in any way: acks=1, and everything in class K.
+    /// Any end of the process. Applies to acks=1, and to everything in kill-safe mode.
     Kill,
-    /// Everything: acks=all and what readers saw, in class P.
+    /// Any failure. Applies to acks=all and to records that were read, in power-safe mode.
     PowerCut,
 }
 
@@ -32,9 +32,9 @@ struct Fact {
     survives: Survives,
     /// Below a high watermark that some client saw.
     is_visible: bool,
-    /// Power cuts before it was made a fact.
+    /// The number of power cuts before the fact was established.
     made_after: u64,
-    /// The number of the power cut that may have taken it.
+    /// The number of the power cut that may have removed the record.
     doubtful_since: Option<u64>,
 }
 
@@ -44,12 +44,12 @@ impl Fact {
     }
 }
 
-/// What was known of a log when a question was asked: its answer is held against that.
+/// A log's known bounds when a request was sent. The response is checked against them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::sim) struct KnownBounds {
-    /// Where it starts at least.
+    /// The lowest possible log start offset.
     pub(in crate::sim) start: Offset,
-    /// What its high watermark is at least.
+    /// The lowest possible high watermark.
     pub(in crate::sim) end: Offset,
     start_epoch: u64,
 }
@@ -60,31 +60,31 @@ pub(in crate::sim) struct PartitionChecker {
     facts: BTreeMap<Offset, Fact>,
     /// The least offset that was seen with [`Survives::Kill`] since the log was last opened.
     unflushed_from: Option<Offset>,
-    /// Where the idempotent records are.
+    /// The offsets of the idempotent records.
     offsets: BTreeMap<Record, Offset>,
     /// The largest high watermark that was seen, and what it survives.
     end_seen: Offset,
     end_survives: Option<Survives>,
     power_cut_count: u64,
-    /// Where the log has been seen to start, or a deletion has left it: it never starts before.
+    /// The lowest possible log start offset, from observations and deletions.
     start_floor: Offset,
-    /// How often damage has taken that back.
+    /// How often corruption has reset `start_floor`.
     start_epoch: u64,
-    /// Before it they may be deleted: somebody asked for it.
+    /// Records before this offset may be deleted, because a client has requested it.
     start_ceiling: Offset,
     damages: Damages,
-    /// The log stays closed in this life of the broker.
+    /// The log stays offline in this broker incarnation.
     is_offline: bool,
 }
 
 impl PartitionChecker {
-    /// A client asks for the deletion of what lies before `before`.
+    /// Records that a client requests the deletion of the records before `before`.
     pub(in crate::sim) fn deleting(&mut self, before: Offset) {
         self.start_ceiling = self.start_ceiling.max(before);
     }
 
-    /// It was acknowledged: the log starts at `start`. `known` as for
-    /// [`PartitionChecker::observe_start`]: others may have heard of a later start meanwhile.
+    /// Records an acknowledged deletion, after which the log starts at `start`. `known` is as for
+    /// [`PartitionChecker::observe_start`]: other clients may have seen a later start meanwhile.
     pub(in crate::sim) fn deleted(
         &mut self,
         before: Offset,
@@ -99,8 +99,8 @@ impl PartitionChecker {
         self.observe_start(start, known)
     }
 
-    /// Where the log starts at least, and its high watermark is at least, in whatever is asked for
-    /// from now on, short of a loss.
+    /// Returns the lowest log start offset and high watermark that any later request may get,
+    /// unless data is lost.
     pub(in crate::sim) fn known_bounds(&self) -> KnownBounds {
         KnownBounds {
             start: self.start_floor,
@@ -114,8 +114,8 @@ impl PartitionChecker {
         self.start_ceiling > 0
     }
 
-    /// The log starts at `start`; `known` are [`PartitionChecker::known_bounds`] when it was asked
-    /// for: it never starts before that again, unless damage takes back what was known.
+    /// Checks an observed log start offset. `known` are the [`PartitionChecker::known_bounds`] from
+    /// when it was requested. The start must not be lower, unless corruption has invalidated them.
     pub(in crate::sim) fn observe_start(
         &mut self,
         start: Offset,
@@ -128,7 +128,7 @@ impl PartitionChecker {
             )));
         }
         if known.start_epoch != self.start_epoch {
-            // The broker before the damage may have answered, or the one after it.
+            // The response may come from the broker before or after the corruption.
             let floor = self.start_floor;
             logging::debug!(
                 start,
@@ -148,8 +148,9 @@ impl PartitionChecker {
         Ok(())
     }
 
-    /// These were all its offsets; `known` as for [`PartitionChecker::observe_start`], when
-    /// the start was asked for: retention may go on while the others are read.
+    /// Checks the complete offset range of a log. `known` is as for
+    /// [`PartitionChecker::observe_start`], from when the start was requested, because retention
+    /// may continue while the rest is read.
     pub(in crate::sim) fn observe_all(
         &mut self,
         offsets: Range<Offset>,
@@ -159,8 +160,8 @@ impl PartitionChecker {
         self.check_end(offsets.end)
     }
 
-    /// The topic is deleted. Answers that are under way may still be of a time when damage had cut
-    /// the log.
+    /// Forgets the facts of a deleted topic. Keeps the corruption, because responses in flight may
+    /// reflect a truncation that it caused.
     pub(in crate::sim) fn forget_facts(&mut self) {
         let damages = std::mem::take(&mut self.damages);
         *self = PartitionChecker {
@@ -169,7 +170,7 @@ impl PartitionChecker {
         };
     }
 
-    /// The disk has damaged a file of the log.
+    /// Records the corruption of one of the log's files.
     pub(in crate::sim) fn damaged(&mut self, damage: Damage) {
         if damage.brings_back() {
             self.start_floor = 0;
@@ -179,12 +180,12 @@ impl PartitionChecker {
         self.damages.add(damage);
     }
 
-    /// Whether it ever has.
+    /// Returns whether any of the log's files was ever corrupted.
     pub(in crate::sim) fn is_damaged(&self) -> bool {
         !self.damages.is_empty()
     }
 
-    /// The broker has told of damage, with file and place.
+    /// Records that the broker has reported corruption, with its file and position.
     pub(in crate::sim) fn damage_reported(&mut self) {
         self.damages.reported();
     }
@@ -193,13 +194,15 @@ impl PartitionChecker {
         self.damages.is_reported()
     }
 
-    /// Where reading may go on if it fails at `offset`; `None` where it may not fail.
+    /// Returns where reading may resume after a failure at `offset`, or `None` if it must not fail
+    /// there.
     pub(in crate::sim) fn readable_behind(&self, offset: Offset) -> Option<Offset> {
         self.damages.readable_behind(offset)
     }
 
-    /// A broker serves after damage; where its recovery says that it has cut the log, if it does.
-    /// What it has not told of must be there. Whether something may be gone.
+    /// Called when a broker serves after corruption. `cut_end` is where its recovery has reported a
+    /// truncation, if it has; records whose loss was not reported must still exist. Returns whether
+    /// any may be lost.
     pub(in crate::sim) fn judge_damage(&mut self, cut_end: Option<Offset>) -> bool {
         let Some(from) = self.damages.judge(cut_end) else {
             return false;
@@ -209,7 +212,7 @@ impl PartitionChecker {
         true
     }
 
-    /// Whether the log stays closed in this life of the broker, because of damage.
+    /// Sets whether corruption keeps the log offline in this broker incarnation.
     pub(in crate::sim) fn set_offline(&mut self, is_offline: bool) {
         self.is_offline = is_offline;
     }
@@ -234,7 +237,8 @@ impl PartitionChecker {
         if let Some(fact) = self.facts.get_mut(&offset) {
             if fact.record == record {
                 if fact.doubtful_since.take().is_some() {
-                    // It may have been lost and stored again: only what is said now holds.
+                    // The record may have been lost and stored again, so only this observation
+                    // counts.
                     fact.made_after = self.power_cut_count;
                     (fact.survives, fact.is_visible) = (survives, is_visible);
                 }
@@ -288,19 +292,19 @@ impl PartitionChecker {
         Ok(())
     }
 
-    /// What no high watermark may be below from now on, short of a power cut.
+    /// Returns the lowest possible high watermark from now on, unless there is a power cut.
     pub(in crate::sim) fn end_floor(&self) -> Offset {
         self.end_seen.max(self.certain_end(|fact| fact.is_visible))
     }
 
-    /// The offset behind the last fact that is not doubtful and `counts`; 0 without one.
+    /// Returns the offset after the last certain fact that `counts`, or 0 if there is none.
     fn certain_end(&self, counts: impl Fn(&Fact) -> bool) -> Offset {
         let mut facts = self.facts.iter();
         let last = facts.rfind(|(_, fact)| counts(fact) && !fact.is_doubtful());
         last.map_or(0, |(offset, _)| offset + 1)
     }
 
-    /// Whether a record that was read or acknowledged is lost when the log ends at `end`.
+    /// Checks that no record that was read or acknowledged is lost if the log ends at `end`.
     pub(in crate::sim) fn check_end(&self, end: Offset) -> Result<(), Violation> {
         let mut behind = self.facts.range(end..);
         match behind.find(|(_, fact)| !fact.is_doubtful()) {
@@ -352,7 +356,7 @@ impl PartitionChecker {
         }
     }
 
-    /// Facts that a power cut has made doubtful.
+    /// Returns the number of facts that a power cut has made doubtful.
     #[cfg(test)]
     fn doubtful_count(&self) -> usize {
         self.facts
@@ -361,13 +365,14 @@ impl PartitionChecker {
             .count()
     }
 
-    /// The end of what survives a power cut: all before such a fact do, too.
+    /// Returns the end of the facts that survive a power cut. All records before such a fact
+    /// survive too.
     fn safe_end(&self) -> Offset {
         self.certain_end(|fact| fact.survives == Survives::PowerCut)
     }
 
-    /// A power cut since the one that made the fact at `offset` doubtful has taken it, and with it
-    /// what was behind it then.
+    /// Drops the doubtful fact at `offset`, which a power cut has removed, and the facts that
+    /// followed it at the time of that power cut.
     fn lose_from(&mut self, offset: Offset) {
         let since = self.facts[&offset].doubtful_since;
         let since = since.expect("only what is doubtful may be lost");
@@ -388,7 +393,7 @@ impl PartitionChecker {
         self.facts.get(&offset).is_some_and(Fact::is_doubtful)
     }
 
-    /// Nothing twice.
+    /// Checks that a record is not duplicated.
     fn check_once(&mut self, offset: Offset, record: Record) -> Result<(), Violation> {
         match self.offsets.get(&record) {
             Some(&other) if self.is_doubtful(other) => self.lose_from(other),
@@ -402,7 +407,7 @@ impl PartitionChecker {
         Ok(())
     }
 
-    /// Nothing twice, and the records of a producer in the order of their numbers.
+    /// Checks that a record is not duplicated, and that its producer's records are in order.
     fn check_order(&mut self, offset: Offset, record: Record) -> Result<(), Violation> {
         self.check_once(offset, record)?;
         while let Some((before, at)) = self.neighbour(record, true)
@@ -434,8 +439,7 @@ impl PartitionChecker {
         Ok(())
     }
 
-    /// The record of the same producer that was sent just before this one or just behind it, of
-    /// those that are known.
+    /// Returns the same producer's nearest known record that was sent before or after this one.
     fn neighbour(&self, record: Record, before: bool) -> Option<(Record, Offset)> {
         let found = match before {
             true => self.offsets.range(..record).next_back(),

@@ -1,5 +1,6 @@
-//! What was sent. A record says in its value who sent it, as which and when; the rest follows from
-//! that, its key and headers, too, so that a reader can tell a damaged one.
+//! The records that clients send. A record's value encodes its producer, its number and its send
+//! time. These determine the rest, including its key and headers, so a reader can detect
+//! corruption.
 
 use ringlog_base::batch::{self, Header, TimestampType};
 use ringlog_base::types::Timestamp;
@@ -7,16 +8,16 @@ use ringlog_base::types::Timestamp;
 use super::invariant::{Invariant, Violation};
 use crate::sim::Imitation;
 
-/// What a producer may expect of each of its records.
+/// The delivery guarantee of a producer's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::sim) enum Guarantee {
     /// Idempotent: never twice in a partition, in the order of sending.
     OnceInOrder,
-    /// Sent once, nobody knows with what success.
+    /// Sent once, with an unknown outcome.
     AtMostOnce,
-    /// Retried without a sequence: may be there twice and in another order.
+    /// Retried without a sequence, so it may be duplicated or reordered.
     Any,
-    /// Its request was never sent whole.
+    /// Its request was never sent completely.
     Never,
 }
 
@@ -34,7 +35,7 @@ pub(in crate::sim) struct Record {
 /// Bytes of a value before the filler.
 const HEAD_SIZE: usize = 20;
 
-/// Of a record that has all of them. A key may be there twice, and be empty.
+/// The full set of a record's headers. A key may repeat or be empty.
 const HEADERS: [Header<'static>; 3] = [
     Header {
         key: b"trace",
@@ -53,20 +54,20 @@ const HEADERS: [Header<'static>; 3] = [
 /// The longest key.
 const KEY: &[u8] = b"kkkkkkk";
 
-/// Every so manieth record is large, so that batches end anywhere in a unit of the disk.
+/// One in this many records is large, so that batches end anywhere in a disk unit.
 const LARGE_EVERY: u64 = 16;
 const FILLER_SIZE_SMALL: u64 = 120;
 const FILLER_SIZE_LARGE: u64 = 3_000;
 
 impl Record {
-    /// Every other record has one, which may be empty.
+    /// Returns the key. Half of the records have one, which may be empty.
     pub(in crate::sim) fn key(self) -> Option<&'static [u8]> {
         let drawn = self.mixed() >> 20;
         let size = (drawn >> 1) % (KEY.len() as u64 + 1);
         (drawn.is_multiple_of(2) && self.regular_size == 0).then(|| &KEY[..size as usize])
     }
 
-    /// Half of the records have none.
+    /// Returns the headers. Half of the records have none.
     pub(in crate::sim) fn headers(self) -> &'static [Header<'static>] {
         if self.regular_size > 0 {
             return &[];
@@ -199,7 +200,7 @@ impl RecordRegistry {
         }
     }
 
-    /// The promise for a record that somebody has seen; an error when it cannot be there.
+    /// Returns the guarantee for a record that a client has seen, or an error if it cannot exist.
     pub(in crate::sim) fn seen(&self, record: Record) -> Result<Guarantee, Violation> {
         match self.producers.get(record.producer as usize) {
             Some((Guarantee::Never, _)) => Err(Invariant::Sent

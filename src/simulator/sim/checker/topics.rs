@@ -1,5 +1,5 @@
-//! Topics by name and id. A topic that was created is there with all its partitions until somebody
-//! deletes it; one that was deleted never comes back under its id.
+//! Tracks topics by name and ID. A created topic exists with all its partitions until a client
+//! deletes it, and a deleted one never returns with the same ID.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use super::invariant::{Invariant, Violation};
 use super::partition::{PartitionChecker, Survives};
 use super::records::{Guarantee, Record};
 
-/// Where a topic is in its life, as far as clients were told.
+/// A topic's state, as far as clients know.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::sim) enum Lifecycle {
     Alive,
-    /// A deletion was sent and not answered.
+    /// A deletion was sent and has no response yet.
     Deleting,
     Deleted,
 }
@@ -23,41 +23,41 @@ pub(in crate::sim) enum Lifecycle {
 pub(in crate::sim) struct Topic {
     pub(in crate::sim) name: String,
     pub(in crate::sim) lifecycle: Lifecycle,
-    /// In class P for certain: no change of it is under way, or may be.
+    /// The topic is certainly power-safe: no change of its mode is or may be pending.
     pub(in crate::sim) is_power_safe: bool,
-    /// Goes up when that changes: what was sent before is not judged by what holds now.
+    /// Incremented when the mode changes, so that earlier requests are not judged by the new one.
     pub(in crate::sim) class_changes: u64,
-    /// Those that it has, and behind them those that it may have.
+    /// The topic's certain partitions, followed by those that it may have.
     pub(in crate::sim) partitions: Vec<PartitionChecker>,
-    /// How many it has for certain: somebody was told.
+    /// The number of partitions that a client has seen confirmed.
     pub(in crate::sim) partition_count: usize,
 }
 
-/// What one name stands for.
+/// The state of one topic name.
 #[derive(Clone, Debug, Default)]
 struct Name {
     current: Option<TopicId>,
     /// Goes up with each creation and deletion.
     generation: u64,
-    /// A creation was sent and not answered: the topic may turn up.
+    /// A creation was sent and has no response, so the topic may appear.
     may_appear: bool,
-    /// A deletion of records before this offset may still be carried out, whatever the name stands
-    /// for then: its fate is unknown.
+    /// A deletion of the records before this offset has an unknown outcome, and may still be
+    /// applied to whichever topic then has the name.
     stray_deletion: Offset,
-    /// A growth to so many partitions may still be carried out, whatever the name stands for then:
-    /// its fate is unknown.
+    /// An increase to this many partitions has an unknown outcome, and may still be applied to
+    /// whichever topic then has the name.
     stray_partition_count: usize,
-    /// A change to class K may still be carried out, whatever the name stands for then: its fate is
-    /// unknown.
+    /// A change to kill-safe mode has an unknown outcome, and may still be applied to whichever
+    /// topic then has the name.
     stray_class_change: bool,
-    /// The broker's life in which a creation or deletion was last sent and not answered. As long as
-    /// it lasts, that may be carried out, whatever the name stands for then.
+    /// The last broker incarnation in which a creation or deletion got no response. Until that
+    /// broker ends, the request may be applied to whichever topic then has the name.
     unanswered_in: Option<u64>,
-    /// Retention may delete anything, whatever the name stands for: it was asked for.
+    /// Retention was requested, so it may delete any record of any topic with this name.
     has_retention: bool,
 }
 
-/// A topic as a Metadata answer lists it.
+/// A topic as a Metadata response lists it.
 #[derive(Clone, Debug)]
 pub(in crate::sim) struct TopicListing {
     pub(in crate::sim) name: String,
@@ -65,15 +65,15 @@ pub(in crate::sim) struct TopicListing {
     pub(in crate::sim) partition_count: usize,
 }
 
-/// What a client knew when it sent something by name: an answer is told apart by it from one about
-/// an earlier or later topic of that name.
+/// A name's state when a client sent a request by name. It distinguishes the response from one
+/// about an earlier or later topic of that name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::sim) struct NameState {
     generation: u64,
     pub(in crate::sim) topic_id: TopicId,
 }
 
-/// All topics that there ever were.
+/// All topics that ever existed.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Topics {
     by_id: BTreeMap<TopicId, Topic>,
@@ -110,7 +110,7 @@ impl Topics {
             .ok_or_else(|| Invariant::Topics.broken(format!("{name} has no partition {partition}")))
     }
 
-    /// What a name stands for; `None` when there is no such topic, or nobody knows.
+    /// Returns a name's current topic, or `None` if it has none or that is unknown.
     pub(in crate::sim) fn state_of(&self, name: &str) -> Option<NameState> {
         let name = self.names.get(name)?;
         Some(NameState {
@@ -128,19 +128,20 @@ impl Topics {
         self.names.entry(name.to_owned()).or_default().may_appear = true;
     }
 
-    /// A creation or deletion of this name got no answer in this life of the broker.
+    /// Records that a creation or deletion of this name got no response in this broker incarnation.
     pub(in crate::sim) fn left_unanswered(&mut self, name: &str, life: u64) {
         let known = self.names.entry(name.to_owned()).or_default();
         known.unanswered_in = Some(life);
     }
 
-    /// Whether the name may come to stand for something else without a new request.
+    /// Returns whether the name's topic may change without a new request.
     pub(in crate::sim) fn may_change_by_itself(&self, name: &str, life: u64) -> bool {
         let known = self.names.get(name);
         known.is_some_and(|known| known.unanswered_in == Some(life))
     }
 
-    /// A topic is there: its creation was acknowledged, or it was listed after one that was sent.
+    /// Records that a topic exists: its creation was acknowledged, or it was listed after one was
+    /// sent.
     pub(in crate::sim) fn created(
         &mut self,
         listing: &TopicListing,
@@ -196,14 +197,15 @@ impl Topics {
         Ok(())
     }
 
-    /// What became of a deletion of records is not known.
+    /// Records that a deletion of records has an unknown outcome.
     pub(in crate::sim) fn deletion_strayed(&mut self, name: &str, before: Offset) {
         let known = self.names.entry(name.to_owned()).or_default();
         known.stray_deletion = known.stray_deletion.max(before);
     }
 
-    /// A change of the topic's class is sent, or one to class P (`is_power_safe`) was acknowledged:
-    /// whoever has sent something before is told by the generation.
+    /// Records that a change of the topic's mode is sent, or that one to power-safe mode
+    /// (`is_power_safe`) was acknowledged. Clients with earlier requests detect that by the
+    /// generation.
     pub(in crate::sim) fn class_changed(&mut self, name: &str, is_power_safe: bool) {
         let known = self.names.entry(name.to_owned()).or_default();
         known.generation += 1;
@@ -214,7 +216,7 @@ impl Topics {
         }
     }
 
-    /// What became of a change to class K is not known.
+    /// Records that a change to kill-safe mode has an unknown outcome.
     pub(in crate::sim) fn class_change_strayed(&mut self, name: &str) {
         let known = self.names.entry(name.to_owned()).or_default();
         known.stray_class_change = true;
@@ -239,7 +241,7 @@ impl Topics {
         }
     }
 
-    /// A deletion was acknowledged; the id that went.
+    /// Records an acknowledged deletion, and returns the deleted topic's ID.
     pub(in crate::sim) fn deleted(&mut self, name: &str) -> Option<TopicId> {
         let known = self.names.entry(name.to_owned()).or_default();
         known.generation += 1;
@@ -249,7 +251,7 @@ impl Topics {
             .get_mut(&topic_id)
             .expect("a name's topic is known");
         topic.lifecycle = Lifecycle::Deleted;
-        // It takes no more facts, and the world is smaller without its.
+        // The topic gets no more facts, and dropping its old ones saves memory.
         topic
             .partitions
             .iter_mut()
@@ -257,8 +259,8 @@ impl Topics {
         Some(topic_id)
     }
 
-    /// A growth to one partition more is sent, unless the topic has as many as it may have; to how
-    /// many.
+    /// Records that a request for one more partition is sent, and returns the new count. Returns
+    /// `None` if the topic is at the limit.
     pub(in crate::sim) fn growing(
         &mut self,
         topic_id: TopicId,
@@ -279,26 +281,26 @@ impl Topics {
         Some(wanted)
     }
 
-    /// The topic has so many partitions: a growth was acknowledged, or they were listed.
+    /// Records that the topic has this many partitions, by an acknowledgement or a listing.
     pub(in crate::sim) fn has_partitions(&mut self, topic_id: TopicId, partition_count: usize) {
         if let Some(topic) = self.by_id.get_mut(&topic_id) {
             topic.partition_count = topic.partition_count.max(partition_count);
         }
     }
 
-    /// What became of a growth is not known.
+    /// Records that an increase of the partition count has an unknown outcome.
     pub(in crate::sim) fn growth_strayed(&mut self, name: &str, partition_count: usize) {
         let known = self.names.entry(name.to_owned()).or_default();
         known.stray_partition_count = known.stray_partition_count.max(partition_count);
     }
 
-    /// Whether a growth of this name may be carried out that nobody waits for any more.
+    /// Returns whether an abandoned request may still raise this name's topic to `partition_count`.
     pub(in crate::sim) fn may_have_grown(&self, name: &str, partition_count: usize) -> bool {
         let known = self.names.get(name);
         known.is_some_and(|known| known.stray_partition_count >= partition_count)
     }
 
-    /// The topics that must be listed by an answer to a request that is sent now.
+    /// Returns the topics that the response to a request sent now must list.
     pub(in crate::sim) fn alive(&self) -> Vec<TopicId> {
         let alive = self
             .iter()
@@ -306,7 +308,7 @@ impl Topics {
         alive.map(|(id, _)| id).collect()
     }
 
-    /// Those that must not be listed.
+    /// Returns the topics that must not be listed.
     pub(in crate::sim) fn gone(&self) -> Vec<TopicId> {
         let gone = self
             .iter()
@@ -314,8 +316,8 @@ impl Topics {
         gone.map(|(id, _)| id).collect()
     }
 
-    /// A list of all topics, and what [`Topics::alive`] and [`Topics::gone`] were when it was asked
-    /// for. Gives the listed ones that are not known yet and may be there.
+    /// Checks a list of all topics against the results of [`Topics::alive`] and [`Topics::gone`]
+    /// from when it was requested. Returns the listed topics that are new and allowed to exist.
     pub(in crate::sim) fn check_list(
         &self,
         list: &[TopicListing],
@@ -374,7 +376,7 @@ impl Topics {
         observed.map_err(|fault| self.named(topic_id, partition, fault))
     }
 
-    /// What a fact of this kind survives.
+    /// Returns the failures that a fact of this kind survives.
     pub(in crate::sim) fn survives(&self, topic_id: TopicId, seen: Seen) -> Survives {
         let is_power_safe = self.by_id.get(&topic_id).is_some_and(|t| t.is_power_safe);
         match is_power_safe && seen != Seen::AcknowledgedByLeader {
@@ -383,7 +385,7 @@ impl Topics {
         }
     }
 
-    /// A fault with its partition.
+    /// Adds the partition's name and mode to a violation.
     pub(in crate::sim) fn named(
         &self,
         topic_id: TopicId,

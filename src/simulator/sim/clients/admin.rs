@@ -1,6 +1,6 @@
-//! The administrator: the only one who creates and deletes the planned topics. A call whose fate is
-//! unknown is repeated until it is known; what was sent before may still be carried out after that,
-//! as long as the broker lives, so that the name is left alone until the next one.
+//! The administrator, the only client that creates and deletes the planned topics. It repeats a
+//! call until the outcome is known. Earlier attempts may still be applied while the same broker
+//! runs, so it then leaves the name alone until the next broker starts.
 
 use ringlog_base::types::{KafkaErrorCode, Offset, TopicId};
 use ringlog_clients::client::{Admin, ClientError, OffsetSpec};
@@ -62,7 +62,7 @@ pub(super) async fn list(cast: &Cast, admin: &Admin) -> Result<(), ClientError> 
     Ok(())
 }
 
-/// A topic is there whose creation nobody has acknowledged.
+/// Records a topic that exists although its creation was not acknowledged.
 fn appeared(cast: &Cast, listing: &TopicListing) {
     let ledger = &cast.ledger;
     let is_auto = ledger.scenario.auto_topics.contains(&listing.name);
@@ -100,7 +100,7 @@ impl Administrator {
         let plans = &ledger.scenario.topics;
         let plan = plans[ledger.below(plans.len() as u64) as usize].clone();
         let is_alive = ledger.name_state(&plan.name).is_some();
-        // There a log lives long and loses many segments.
+        // With turnover, a log lasts long and loses many segments.
         let has_turnover = ledger.scenario.has_turnover();
         match ledger.below(13) {
             0 | 8 | 9 if is_alive && has_turnover => self.delete_records(&plan).await,
@@ -118,7 +118,7 @@ impl Administrator {
                 }
             }
             1..=3 => {
-                // It fails when the broker does; the next one tells.
+                // The call fails if the broker does, and the next one checks the list.
                 let _ = list(&self.cast, &self.admin).await;
             }
             4 | 5 if is_alive => self.list_offsets(&plan.name).await,
@@ -143,7 +143,7 @@ impl Administrator {
         !topics.may_change_by_itself(name, ledger.life.get())
     }
 
-    /// Nobody knows whether a creation or deletion was, or will be, carried out.
+    /// Records that a creation or deletion has an unknown outcome, and may still be applied.
     fn left_unanswered(&self, name: &str) {
         let ledger = &self.cast.ledger;
         let mut topics = ledger.topics.borrow_mut();
@@ -275,7 +275,7 @@ impl Administrator {
         ledger.reached(State::RecordsDeleted);
     }
 
-    /// The high watermark of each partition is not below what was seen before; the log begins where
+    /// Checks that no partition's high watermark has decreased, and that each log starts where
     /// deletions have left it.
     pub(super) async fn list_offsets(&self, name: &str) {
         let ledger = &self.cast.ledger;
@@ -283,7 +283,7 @@ impl Administrator {
             return;
         };
         let losses = ledger.loss_count.get();
-        // One partition an answer: a call names each once.
+        // Use one call per lookup, because a call may name each partition only once.
         let asked: Vec<_> = {
             let topics = ledger.topics.borrow();
             let topic = topics.get(state.topic_id).expect("a name's topic is known");
@@ -321,7 +321,7 @@ impl Administrator {
         ledger.reached(State::ListedOffsets);
     }
 
-    /// Whether going on is of no use: what is wrong is known.
+    /// Returns whether a violation has been found, so that continuing is pointless.
     fn has_stopped(&self) -> bool {
         self.cast.ledger.is_violated()
     }

@@ -1,4 +1,4 @@
-//! What every client has, and all of them together.
+//! The context that all clients share, and the task that runs them.
 
 use std::future::Future;
 use std::rc::Rc;
@@ -21,7 +21,7 @@ const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(200);
 /// Longest pause between two attempts to reach a broker, ms.
 const RECONNECT_PAUSE_MS_MAX: u64 = 50;
 
-/// What a client of the simulation works with.
+/// The context of a simulated client.
 #[derive(Clone)]
 pub(in crate::sim) struct Cast {
     pub(in crate::sim) reactor: Reactor,
@@ -37,16 +37,16 @@ impl Cast {
         self.ledger.is_over.get()
     }
 
-    /// For whoever looks into a seed: `RINGLOG_LOG=ringlog::sim=debug`.
+    /// Logs an event for debugging a seed, with `RINGLOG_LOG=ringlog::sim=debug`.
     pub(in crate::sim) fn note(&self, what: impl FnOnce() -> String) {
         if logging::enabled!(tracing::Level::DEBUG) {
             logging::debug!("{} ns: {}", self.reactor.now().0, what());
         }
     }
 
-    /// Lets up to so many milliseconds pass. While no broker serves it lasts until one does, or
-    /// half as long again as there has been none: most of what clients do would be to knock
-    /// otherwise.
+    /// Sleeps for up to `ms_max` milliseconds. While no broker serves, it also waits until one
+    /// does, for at most half of the outage so far. Clients would otherwise spend most of their
+    /// steps on failed connection attempts.
     pub(in crate::sim) async fn pause(&self, ms_max: u64) {
         let pause = self.ledger.pause(ms_max);
         self.reactor.sleep(pause).await;

@@ -1,5 +1,5 @@
-//! The last look at a partition whose files the disk has damaged: what is not damaged can be read,
-//! what is fails for a reason that was told, and nobody gets anything else.
+//! The final check of a partition with corrupt files. Intact records must be readable, corrupt ones
+//! must fail for a reported reason, and no read may return anything else.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use ringlog_clients::client::{
 use super::cast::Cast;
 use crate::sim::checker::Invariant;
 
-/// How long a read may take before it counts as failed: what is offline a client asks for for ever.
+/// A read counts as failed after this time, because a client retries an offline partition for ever.
 const READ_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn is_damaged(cast: &Cast, topic_id: TopicId, partition: PartitionIndex) -> bool {
@@ -34,7 +34,7 @@ pub(super) async fn inspect(
     for end in ends {
         match admin.list_offsets(name, &[end]).await {
             Ok(offsets) => listed.push(offsets.first().copied().flatten().unwrap_or(-1)),
-            // It is offline as a whole.
+            // The whole partition is offline.
             Err(error) => return refused(cast, topic_id, partition, &error.to_string()),
         }
     }
@@ -113,7 +113,7 @@ fn readable_behind(
     checker.readable_behind(offset)
 }
 
-/// Something is refused: that must have been told, with file and place.
+/// Checks that the corruption that caused a rejection was reported, with its file and position.
 fn refused(cast: &Cast, topic_id: TopicId, partition: PartitionIndex, why: &str) {
     cast.note(|| format!("{topic_id}-{partition} is corrupt: {why}"));
     cast.ledger.note_reports();

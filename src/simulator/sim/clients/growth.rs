@@ -1,4 +1,4 @@
-//! Partitions added while everybody writes and reads.
+//! Adds partitions while clients write and read.
 
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_clients::client::{Admin, ClientError};
@@ -7,11 +7,11 @@ use super::cast::Cast;
 use crate::sim::checker::Invariant;
 use crate::sim::tally::State;
 
-/// Partitions of a topic, at most: a world stays small.
+/// The most partitions of a topic, which keeps the simulation small.
 pub(super) const PARTITION_COUNT_MAX: usize = 6;
 
-/// Adds one partition to the topic of a name. What becomes of a call that fails is not known: the
-/// topic has the partition, or will have it, or never.
+/// Adds one partition to the named topic. After a failed call, the partition may exist, appear
+/// later or never appear.
 pub(super) async fn grow(cast: &Cast, admin: &Admin, name: &str) {
     let ledger = &cast.ledger;
     let Some(state) = ledger.name_state(name) else {

@@ -1,4 +1,4 @@
-//! The last look: every topic that must be there, every partition from its beginning to its end.
+//! The final check, which reads every partition of every expected topic from start to end.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::cast::Cast;
 use super::{admin, damaged, groups, lookups};
 use crate::sim::checker::{Invariant, Lifecycle};
 
-/// How often it is looked whether what was acknowledged can be read yet, and how long apart.
+/// How many times, and at what interval, to check whether acknowledged records are readable yet.
 const LOOKS_MAX: u32 = 50;
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -56,7 +56,8 @@ async fn inspect_all(cast: &Cast, client: &Client) -> Result<(), ClientError> {
             let read = read_all(cast, client, topic_id, (&name, partition), end).await?;
             cast.ledger
                 .ranges(topic_id, partition, read.offsets.clone(), known);
-            // Where records are lost, that is said, and not that the high watermark went back.
+            // Check the bounds last, so that lost records are reported as a loss and not as a
+            // decreased high watermark.
             for fetched in &read.fetched {
                 cast.ledger.bounds(topic_id, fetched, known);
             }
@@ -67,8 +68,8 @@ async fn inspect_all(cast: &Cast, client: &Client) -> Result<(), ClientError> {
     Ok(())
 }
 
-/// Where a partition ends once all that was acknowledged can be read, or never will: with acks=1
-/// the high watermark comes behind.
+/// Returns a partition's end once all acknowledged records are readable, or never will be. With
+/// acks=1, the high watermark advances only after the acknowledgement.
 async fn settled_end(
     cast: &Cast,
     admin: &Admin,
@@ -95,12 +96,12 @@ async fn settled_end(
 
 /// A partition as it was read.
 pub(super) struct Read {
-    /// They may end behind where they should: a request of a connection that is long dead may still
-    /// be carried out.
+    /// The range may end later than expected, because a request of a long-closed connection may
+    /// still be applied.
     pub(super) offsets: Range<Offset>,
-    /// Of each record.
+    /// The timestamp of each record.
     pub(super) times: Vec<(Offset, Timestamp)>,
-    /// Of each batch.
+    /// The leader epoch of each batch.
     pub(super) epochs: Vec<(Offset, LeaderEpoch)>,
     fetched: Vec<FetchedPartition>,
 }

@@ -1,4 +1,4 @@
-//! Requests that do not arrive whole, and connections that end before their answer.
+//! Sends incomplete requests, and closes connections before their response.
 
 use super::cast::Cast;
 use super::lane::{ACKS_LEADER, batch_of, produce_request};

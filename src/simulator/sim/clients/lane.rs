@@ -1,6 +1,6 @@
-//! An idempotent producer made by hand: it sends a batch with the same bytes until it is answered,
-//! and sends batches again that were answered long ago. Every answer must give the offset that the
-//! batch has had from the beginning.
+//! A minimal idempotent producer. It resends a batch with identical bytes until it gets a response,
+//! and also resends batches that were acknowledged long ago. Every response must have the batch's
+//! original offset.
 
 #[cfg(test)]
 pub(super) mod script;
@@ -20,7 +20,7 @@ use crate::sim::checker::{Guarantee, Invariant, Lifecycle, Record, Seen, Survive
 use crate::sim::tally::State;
 use crate::sim::wire::{Lost, Wire};
 
-/// Batches that a broker remembers of a producer, and requests in flight at most.
+/// The batches that a broker remembers of a producer, which also limits the requests in flight.
 const BATCHES_REMEMBERED: usize = 5;
 
 const PRODUCE_VERSION: i16 = 13;
@@ -30,13 +30,13 @@ const INIT_PRODUCER_ID_VERSION: i16 = 5;
 pub(super) const ACKS_LEADER: i16 = 1;
 const ACKS_ALL: i16 = -1;
 
-/// What the broker is told to wait for the acknowledgement, ms.
+/// The timeout in Produce requests, in milliseconds.
 const PRODUCE_TIMEOUT_MS: i32 = 1_500;
 
 /// Longest pause between two operations, ms.
 const PAUSE_MS_MAX: u64 = 6;
 
-/// One in so many operations leaves the partition for another.
+/// One in this many operations leaves the partition for another.
 const LEAVE_EVERY: u64 = 30;
 
 /// A batch without compression.
@@ -78,7 +78,7 @@ struct SentBatch {
     bytes: Bytes,
     records: Vec<Record>,
     base_offset: Option<Offset>,
-    /// Broker that it was sent to first, or that has answered it last.
+    /// The broker incarnation that first got the batch, or that last responded to it.
     life: u64,
 }
 
@@ -89,9 +89,9 @@ struct Target {
     acks: i16,
     producer_id: ProducerId,
     next_sequence: i32,
-    /// The newest, oldest first.
+    /// The most recent batches, oldest first.
     sent: VecDeque<SentBatch>,
-    /// What they were when the producer id was given.
+    /// The counts from when the producer ID was assigned.
     power_cut_count: u64,
     class_changes: u64,
 }
@@ -100,11 +100,11 @@ struct Target {
 #[derive(PartialEq, Eq)]
 enum Delivered {
     All,
-    /// The partition is left: it is gone, or it has lost what this producer sent before.
+    /// The producer abandons the partition, which is gone or has lost its earlier batches.
     Left,
 }
 
-/// What an answer means for the batches behind it.
+/// The effect of a response on the batches after it.
 enum Answer {
     Settled,
     Failed,
@@ -113,9 +113,9 @@ enum Answer {
 
 struct Lane {
     cast: Cast,
-    /// In the ledger.
+    /// The producer's number in the ledger.
     number: u32,
-    /// In the ledger: whose records go to topics that are gone.
+    /// The producer's number in the ledger for records sent to deleted topics.
     lost_number: u32,
     wire: Option<Wire>,
 }
@@ -143,7 +143,7 @@ impl Lane {
         }
     }
 
-    /// The connection, opened if need be. `None` when no broker answers now.
+    /// Returns the connection, and opens it if necessary. `None` if no broker is reachable.
     async fn wire(&mut self) -> Option<&mut Wire> {
         if self.wire.is_none() {
             let address = self.cast.ledger.scenario.address;
@@ -152,7 +152,7 @@ impl Lane {
         self.wire.as_mut()
     }
 
-    /// Unpacks an answer; without one the connection is dropped.
+    /// Unwraps a response. If there is none, drops the connection.
     fn answered<T>(&mut self, answer: Result<Result<T, Lost>, Violation>) -> Option<T> {
         let answer = self.cast.ledger.check(answer);
         if let Some(Ok(response)) = answer {
@@ -216,7 +216,7 @@ impl Lane {
         }
     }
 
-    /// Makes the next batches; which of those that are remembered they are.
+    /// Creates the next batches, and returns their indexes among the remembered ones.
     fn extend(&self, target: &mut Target) -> std::ops::Range<usize> {
         let ledger = &self.cast.ledger;
         let count = 1 + ledger.below(BATCHES_REMEMBERED as u64) as usize;
@@ -254,7 +254,7 @@ impl Lane {
         }
     }
 
-    /// Sends these batches, and those again that got no answer, until all have one.
+    /// Sends these batches, and resends those without a response until all have one.
     async fn deliver(&mut self, target: &mut Target, mut wanted: Vec<usize>) -> Delivered {
         while !wanted.is_empty() {
             if self.cast.ledger.is_violated() {
@@ -275,8 +275,8 @@ impl Lane {
         Delivered::All
     }
 
-    /// Sends these batches once, all in flight together; gives those that have no offset yet.
-    /// `None`: the partition is left.
+    /// Sends these batches once, all in flight together. Returns those that have no offset yet, or
+    /// `None` if the partition is abandoned.
     async fn attempt(&mut self, target: &mut Target, wanted: &[usize]) -> Option<Vec<usize>> {
         let was_gone = self.is_gone(target.topic_id);
         let Some(wire) = self.wire().await else {
@@ -330,9 +330,8 @@ impl Lane {
         Some(missing)
     }
 
-    /// The answers behind one that leaves the partition are not waited for. What is on its way
-    /// under the old producer id may still be stored, behind what comes under the next one: no
-    /// order holds between the two.
+    /// Abandons the partition without waiting for further responses. Batches in flight under the
+    /// old producer ID may still be stored after those of the next one, so the two are not ordered.
     fn leave(&mut self) -> Option<Vec<usize>> {
         if let Some(wire) = self.wire.take() {
             wire.close();
@@ -370,15 +369,16 @@ impl Lane {
                 ledger.reached(State::SequenceLost);
                 Answer::Left
             }
-            // A setting had refused it, the answer did not come, and those behind it were taken: a
-            // broker takes any sequence as the first of a producer, as Kafka does.
+            // A setting rejected the batch, the response was lost, and later batches were accepted.
+            // Like Kafka, the broker accepts any first sequence from a producer.
             KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
                 if ledger.may_refuse.get() && index == 0 && target.is_unheard() =>
             {
                 ledger.reached(State::RefusedBySettings);
                 Answer::Left
             }
-            // What waits while the topic is deleted is told as by Kafka: by the name's code.
+            // As in Kafka, a request that waits while its topic is deleted gets the error for an
+            // unknown name.
             KafkaErrorCode::UNKNOWN_TOPIC_ID | KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
                 if !self.is_alive(target.topic_id) =>
             {
@@ -433,7 +433,7 @@ impl Lane {
         ledger.acknowledged(topic_id, partition, base_offset, &batch.records, seen);
     }
 
-    /// Whether a power cut or damage may have taken what this producer has sent.
+    /// Returns whether a power cut or corruption may have removed this producer's batches.
     fn may_have_lost(&self, target: &Target) -> bool {
         if self.is_damaged(target) {
             return true;
@@ -444,7 +444,7 @@ impl Lane {
         survives == Survives::Kill && ledger.power_cut_count.get() > target.power_cut_count
     }
 
-    /// Whether the topic's class is not what it was: answers may be from before that.
+    /// Returns whether the topic's durability mode has changed. Responses may predate the change.
     fn has_changed(&self, target: &Target) -> bool {
         self.cast.ledger.class_changes(target.topic_id) != target.class_changes
     }
@@ -468,7 +468,7 @@ impl Lane {
         topics.get(topic_id).map(|topic| topic.lifecycle)
     }
 
-    /// Writes and reads under the id of a deleted topic are refused.
+    /// Checks that writes and reads with the ID of a deleted topic are rejected.
     async fn try_old_id(&mut self) {
         let ledger = std::rc::Rc::clone(&self.cast.ledger);
         let gone = ledger.topics.borrow().gone();

@@ -1,4 +1,4 @@
-//! Offsets that the broker finds by something else, held against what was read.
+//! Checks offset lookups by timestamp and by leader epoch against the records that were read.
 
 use ringlog_base::protocol::StrBytes;
 use ringlog_base::protocol::messages::offset_for_leader_epoch_request::{
@@ -16,7 +16,7 @@ use crate::sim::wire::Wire;
 
 const OFFSET_FOR_LEADER_EPOCH_VERSION: i16 = 4;
 
-/// By the time of a record that was read, the first that is as late is found.
+/// Checks that a lookup of a record's timestamp finds the first record at or after it.
 pub(super) async fn by_time(
     cast: &Cast,
     admin: &Admin,
@@ -54,7 +54,7 @@ pub(super) async fn by_time(
     Ok(())
 }
 
-/// An answer is not what was read. Retention may have deleted that meanwhile.
+/// Reports a response that contradicts the records read, unless they may have been deleted since.
 fn wrong(cast: &Cast, topic_id: TopicId, partition: PartitionIndex, text: String) {
     let mut topics = cast.ledger.topics.borrow_mut();
     let checker = topics.partition_mut(topic_id, partition);

@@ -1,4 +1,4 @@
-//! Our own client's producer, in every configuration.
+//! Runs Ringlog's own producer in every configuration.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const OUTSTANDING_COUNT_MAX: usize = 40;
 /// Longest pause between two bursts, ms.
 const PAUSE_MS_MAX: u64 = 5;
 
-/// One in so many bursts is flushed.
+/// One in this many bursts is flushed.
 const FLUSH_EVERY: u64 = 5;
 
 /// A record on its way, and what was known when it was sent.
@@ -34,7 +34,7 @@ struct Outstanding {
 struct Sending {
     cast: Cast,
     producer: Producer,
-    /// In the ledger.
+    /// The producer's number in the ledger.
     number: u32,
     acks: Acks,
     names: Vec<String>,
@@ -140,7 +140,8 @@ impl Sending {
         self.collect(OUTSTANDING_COUNT_MAX).await;
     }
 
-    /// Notes the acknowledgements that are there, and waits until at most so many are missing.
+    /// Records the acknowledgements that have arrived, and waits until at most `count_max` are
+    /// outstanding.
     async fn collect(&mut self, count_max: usize) {
         while let Some(oldest) = self.outstanding.front() {
             let is_settled = oldest.delivery.result().is_some();
@@ -171,10 +172,10 @@ impl Sending {
             Acks::Leader | Acks::None => Seen::AcknowledgedByLeader,
         };
         let survives = ledger.topics.borrow().survives(state.topic_id, seen);
-        // One from before a loss is not told from one after it.
+        // An acknowledgement from before a loss cannot be distinguished from one after it.
         let is_kept = survives == Survives::PowerCut && !ledger.may_be_damaged([state.topic_id]);
         let is_certain = is_kept || sent.loss_count == ledger.loss_count.get();
-        // An offset of -1: the broker has it and no longer remembers where.
+        // Offset -1 means that the broker has the record, but no longer remembers its offset.
         if is_certain && offset != -1 {
             ledger.acknowledged(state.topic_id, partition, offset, &[sent.record], seen);
         }

@@ -17,13 +17,13 @@ use crate::sim::tiering::Store;
 /// Longest pause before another assignment, ms.
 const PAUSE_MS_MAX: u64 = 10;
 
-/// How long a reader waits before it looks at the world again.
+/// How long a reader waits before it checks the simulation's state again.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Longest that a poll at the end of a log waits for records.
 const POLL_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// One in so many polls ends an assignment.
+/// One in this many polls ends an assignment.
 const REASSIGN_EVERY: u64 = 25;
 
 pub(super) async fn run(cast: Cast) {
@@ -35,12 +35,12 @@ pub(super) async fn run(cast: Cast) {
     }
 }
 
-/// One assignment: what its topics were when it began.
+/// One assignment, with the state of its topics when it began.
 struct Round<'a> {
     cast: &'a Cast,
     fetcher: Fetcher,
     states: BTreeMap<String, NameState>,
-    /// Where each partition began and ended at least when it was last heard of.
+    /// The last known lower bounds of each partition's start and end.
     bounds: RefCell<BTreeMap<(TopicId, PartitionIndex), KnownBounds>>,
     loss_count: u64,
 }
@@ -48,7 +48,8 @@ struct Round<'a> {
 impl<'a> Round<'a> {
     fn begin(cast: &'a Cast, client: &Client) -> Round<'a> {
         let ledger = &cast.ledger;
-        // As everything else it takes longer in a calm life: most of that would be polls otherwise.
+        // Scale the wait with the pace, because a calm incarnation would otherwise consist mostly
+        // of polls.
         let max_wait = Duration::from_millis(1 << ledger.below(9)) * ledger.pace.get();
         let max_wait = max_wait.min(POLL_TIME_MAX);
         let options = FetchOptions {
@@ -137,13 +138,14 @@ impl<'a> Round<'a> {
             && states.all(|(name, state)| ledger.name_state(name) == Some(*state))
     }
 
-    /// What ends the reading of a partition of a topic that is there.
+    /// Checks an error that ends the reading of a partition of an existing topic.
     fn refused(&self, error: &ClientError) {
         let ledger = &self.cast.ledger;
         let may_be = match error {
-            // What is not power-safe may have been lost while the position was behind it.
+            // Records that were not power-safe may have been lost after the position had passed
+            // them.
             _ if error.broker_code() == Some(KafkaErrorCode::OFFSET_OUT_OF_RANGE) => {
-                // Nor is there what was deleted.
+                // Records may also have been deleted.
                 let topics = ledger.topics.borrow();
                 let has_cut = ledger.power_cut_count.get() > 0;
                 self.states.values().any(|state| {

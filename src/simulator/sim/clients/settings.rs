@@ -1,6 +1,6 @@
-//! Settings changed while everybody writes and reads. What a change may do to what clients are
-//! promised is noted before it is sent; what it promises, when it is acknowledged. One whose fate
-//! is unknown may be carried out at any time, whatever its topic's name stands for then.
+//! Changes settings while clients write and read. Guarantees that a change weakens are recorded
+//! before it is sent, and those that it adds when it is acknowledged. A change with an unknown
+//! outcome may be applied at any time, to whichever topic then has the name.
 
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_clients::client::{Admin, ClientError, ConfigEdit, ConfigTarget};
@@ -15,21 +15,21 @@ use crate::sim::tiering::TieringEvent;
 const CODECS: [&str; 6] = ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
 const TIMESTAMP_TYPES: [&str; 2] = ["CreateTime", "LogAppendTime"];
 
-/// What a change touches, besides how things are done.
+/// The effect of a change that clients can observe.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Touches {
     Nothing,
-    /// Which batches are taken.
+    /// Changes which batches are accepted.
     Limits,
-    /// What is kept.
+    /// Changes which records are retained.
     Retention,
-    /// Into class P, or out of it.
+    /// Enters or leaves power-safe mode.
     Class {
         is_power_safe: bool,
     },
 }
 
-/// One setting of a topic.
+/// Changes one setting of a topic.
 pub(super) async fn change_topic(cast: &Cast, admin: &Admin, name: &str) {
     let ledger = &cast.ledger;
     let (key, edit, touches) = draw_for_topic(ledger);
@@ -75,8 +75,7 @@ pub(super) async fn switch_tiering(cast: &Cast, admin: &Admin, name: &str) {
     }
 }
 
-/// One setting of all brokers. Which class a topic without a setting of its own is in stays as it
-/// is.
+/// Changes one cluster-wide setting. The default durability mode of topics stays the same.
 pub(super) async fn change_brokers(cast: &Cast, admin: &Admin) {
     let ledger = &cast.ledger;
     let (key, value, touches) = match ledger.below(5) {
@@ -175,7 +174,8 @@ fn between(ledger: &Ledger, low: u64, high: u64) -> String {
     (low + ledger.below(high - low + 1)).to_string()
 }
 
-/// Whether the change was acknowledged. Then it is also what is described.
+/// Applies a change and returns whether it was acknowledged. If so, checks that DescribeConfigs
+/// shows it.
 pub(super) async fn alter(
     cast: &Cast,
     admin: &Admin,

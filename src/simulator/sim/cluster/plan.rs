@@ -188,7 +188,7 @@ pub(super) struct Plan {
     transactional_topics: Vec<TopicPlan>,
     pub(super) has_tiering: bool,
     pub(super) has_balancer: bool,
-    /// The nodes take turns in this many racks. With 0 they have none.
+    /// The nodes are assigned round-robin to this many racks. With 0 they have none.
     pub(super) rack_count: NodeId,
     /// Whether the administrator may reassign partitions, also to a broker that is down.
     pub(super) may_reassign: bool,

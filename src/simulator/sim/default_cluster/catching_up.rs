@@ -1,4 +1,4 @@
-//! A follower or a mirror that is far behind, on a link with a long round trip.
+//! A follower or a mirror that lags far, on a link with a long round trip.
 
 use std::path::Path;
 use std::time::Duration;

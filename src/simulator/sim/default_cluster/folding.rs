@@ -277,7 +277,7 @@ fn a_partition_that_cannot_drain_drops_out_of_its_group_within_the_limit() {
 /// follower outside the ISR. All three would last for much longer than spreading may.
 struct LoadStep {
     shard_count: usize,
-    /// Of each topic.
+    /// The partitions of each topic.
     partition_count: i32,
     batch_cost_us: u64,
     /// Requests a second before the step.

@@ -16,7 +16,7 @@ const ALL: &[i32] = &[1, 2, 3];
 struct Burst {
     producer_count: usize,
     partition_count: i32,
-    /// Of all producers together.
+    /// The total over all producers.
     request_count: usize,
     size: usize,
 }

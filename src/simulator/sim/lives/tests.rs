@@ -22,7 +22,7 @@ fn a_broker_that_cannot_start_any_more_is_noticed_behind_a_stuck_disk() {
     assert_eq!(violation.invariant, Invariant::Process);
 }
 
-/// What clients try while nobody can serve them would be most of what a seed has.
+/// Attempts while no broker serves would otherwise make up most of a seed's steps.
 #[test]
 fn operations_count_only_while_a_broker_serves() {
     let mut driver = Driver::new(&SeedOptions::new(0));

@@ -65,7 +65,7 @@ impl Deliveries {
         Ok(())
     }
 
-    /// Notes that a worker is about to accept or reject a record.
+    /// Records that a worker is about to accept or reject a record.
     pub(super) fn processed(&mut self, record: (Partition, Offset), is_rejected: bool) {
         let delivery = self.records.entry(record).or_default();
         delivery.is_processed = true;
@@ -73,7 +73,7 @@ impl Deliveries {
         delivery.may_be_rejected |= is_rejected;
     }
 
-    /// Notes that a broker has confirmed the acceptance or rejection of a record.
+    /// Records that a broker has confirmed the acceptance or rejection of a record.
     pub(super) fn confirmed(&mut self, record: (Partition, Offset), is_rejected: bool) {
         let delivery = self.records.entry(record).or_default();
         delivery.confirmed_at.get_or_insert(self.confirmation_count);

@@ -414,7 +414,7 @@ impl Worker {
         }
     }
 
-    /// Tells the checker which records may be finished from now on.
+    /// Reports to the checker which records may be finished from now on.
     fn announce(&self, sent: &Acknowledgements) {
         let mut deliveries = self.link.world.deliveries.borrow_mut();
         for (partition, types) in sent {

@@ -11,7 +11,7 @@ fn record(number: u64) -> Record {
     }
 }
 
-/// Records 0 to 4 at offsets 10 to 14, acknowledged with a promise.
+/// Records 0 to 4 at offsets 10 to 14, acknowledged with the given durability.
 fn filled(survives: Survives) -> PartitionChecker {
     let mut partition = PartitionChecker::default();
     for number in 0..5 {
@@ -116,7 +116,7 @@ fn what_must_survive_a_power_cut_does() {
 #[test]
 fn a_power_cut_may_take_the_rest_from_one_place_on() {
     let mut partition = filled(Survives::Kill);
-    // All before a fact that survives do, too.
+    // All records before a surviving fact survive too.
     see(&mut partition, 11, 1, Survives::PowerCut).unwrap();
     partition.power_cut();
     assert_eq!(partition.doubtful_count(), 3);
@@ -126,7 +126,7 @@ fn a_power_cut_may_take_the_rest_from_one_place_on() {
     see(&mut partition, 12, 2, Survives::Kill).unwrap();
     assert_eq!(partition.doubtful_count(), 2);
     red(see(&mut partition, 12, 7, Survives::Kill), "changed from");
-    // Another one where it was: it and what was behind it is lost, and may come again elsewhere.
+    // Another record at its offset: it and the later ones are lost, and may reappear elsewhere.
     see(&mut partition, 13, 5, Survives::Kill).unwrap();
     assert_eq!(partition.doubtful_count(), 0);
     see(&mut partition, 15, 6, Survives::Kill).unwrap();
@@ -136,7 +136,8 @@ fn a_power_cut_may_take_the_rest_from_one_place_on() {
 fn what_was_written_after_a_cut_says_nothing_of_what_was_before() {
     let mut partition = filled(Survives::Kill);
     partition.power_cut();
-    // The log was cut at 11; 11 to 13 were written again, and nobody has seen them.
+    // The log was truncated at 11. Offsets 11 to 13 were written again, and no client has seen
+    // them.
     see(&mut partition, 14, 8, Survives::Kill).unwrap();
     partition.power_cut();
     see(&mut partition, 14, 8, Survives::Kill).unwrap();
@@ -193,7 +194,7 @@ fn deleted_records_stay_away_and_others_do_not_go() {
         "nobody has asked for that"
     );
     log.deleting(5);
-    // Not acknowledged yet: both are possible, and what is between.
+    // Not acknowledged yet, so the old start, the new one and anything between are possible.
     for start in [0, 3, 5] {
         assert_eq!(log.observe_start(start, known_start(0)), Ok(()));
     }
@@ -219,12 +220,12 @@ fn deleted_records_stay_away_and_others_do_not_go() {
     log.deleting(2);
     assert_eq!(log.deleted(2, 5, known_start(5)), Ok(()));
     assert_eq!(log.known_bounds().start, 5);
-    // Retention goes on, and a reader hears of it before the answer to a deletion comes.
+    // Retention continues, and a reader sees that before the response to a deletion arrives.
     log.deleting(9);
     assert_eq!(log.observe_start(9, known_start(5)), Ok(()));
     assert_eq!(log.deleted(2, 7, known_start(5)), Ok(()));
     assert!(log.deleted(2, 7, known_start(9)).is_err(), "it was 9");
-    // Or while the last look reads, which had begun with the older start.
+    // The same can happen during the final read, which began at the older start.
     assert_eq!(log.observe_all(7..20, known_start(5)), Ok(()));
     assert!(
         log.observe_all(7..20, known_start(9)).is_err(),
@@ -242,7 +243,7 @@ fn an_answer_from_before_damage_does_not_say_where_the_log_starts_now() {
     log.damaged(Damage::of_checkpoint());
     assert_eq!(log.observe_start(5, asked), Ok(()));
     assert_eq!(log.observe_start(3, log.known_bounds()), Ok(()));
-    // What was asked since does.
+    // A later request does.
     assert_eq!(log.observe_start(5, log.known_bounds()), Ok(()));
     assert!(
         log.observe_start(3, log.known_bounds()).is_err(),

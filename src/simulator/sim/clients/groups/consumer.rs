@@ -29,7 +29,7 @@ struct Consumer<'a> {
     version: i16,
     assignor: Option<&'static str>,
     uses_regex: bool,
-    /// What the coordinator has acknowledged. `None` makes the next heartbeat a full one.
+    /// The state that the coordinator has acknowledged. `None` makes the next heartbeat a full one.
     reported: Option<Reported>,
     /// The last assignment. The member also owns the partitions that it has yet to revoke.
     assigned: BTreeSet<Partition>,

@@ -34,7 +34,7 @@ pub(super) fn by_topic(keys: &[OffsetKey]) -> BTreeMap<&str, Vec<i32>> {
     topics
 }
 
-/// Tells the checker that a commit, or with `None` a deletion, is sent.
+/// Notifies the checker that a commit, or with `None` a deletion, is sent.
 pub(super) fn writing(link: &Link, keys: &[OffsetKey], offset: Option<Offset>, sent: Tick) {
     for key in keys {
         let topic_id = link.topic_id(&key.0);
@@ -42,7 +42,7 @@ pub(super) fn writing(link: &Link, keys: &[OffsetKey], offset: Option<Offset>, s
     }
 }
 
-/// Tells the checker the result of a write.
+/// Reports the result of a write to the checker.
 pub(super) fn written(link: &Link, key: &OffsetKey, fate: Fate, window: Window) {
     let alive = link.topic_id(&key.0);
     let result = link.checker().offsets.written(key, fate, alive, window);

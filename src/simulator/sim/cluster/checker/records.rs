@@ -35,7 +35,7 @@ pub(in crate::sim::cluster) struct PartitionRecords {
     committed: BTreeMap<Offset, RecordId>,
     offsets: BTreeMap<(Option<ProducerId>, RecordId), Offset>,
     by_epoch: BTreeMap<(LeaderEpoch, Offset), RecordId>,
-    /// Of the committed records that consumers have read.
+    /// The timestamps of the committed records that consumers have read.
     pub(in crate::sim::cluster) timestamps: BTreeMap<Offset, Timestamp>,
 }
 

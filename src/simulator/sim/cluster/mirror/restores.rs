@@ -58,7 +58,8 @@ impl Pair {
             it.delete_records(partition, before.end)
         })?;
         // A backup can name a partition whose directory was still being created. With the newer
-        // list of partitions, the node would rightly keep it offline once that is set aside.
+        // list of partitions, the node would rightly keep it offline once that is renamed as a
+        // stray.
         let is_metadata = |path: &Path| {
             path.to_string_lossy().contains(CLUSTER_METADATA_TOPIC)
                 || path.ends_with("ringlog-partitions")
@@ -66,7 +67,8 @@ impl Pair {
         let mut mixed = self.destination.back_up();
         for (files, old) in mixed.values_mut().zip(backup.into_values()) {
             files.retain(|it| !is_metadata(&it.0));
-            // The node refuses to start until partitions that the metadata lacks are set aside.
+            // The node refuses to start until partitions that the metadata lacks are renamed as
+            // strays.
             for (path, _) in files.iter_mut() {
                 let directory = path.parent().expect("an absolute path");
                 if !old.iter().any(|it| it.0.starts_with(directory)) {
@@ -108,7 +110,7 @@ impl Pair {
         let restored = self.source.shared.pick(&self.destination.shared.plan.ids());
         backup.retain(|id, _| *id == restored);
         self.count(Event::NodeRestored);
-        // A single node cannot tell a snapshot that is rolled back in place from a restart.
+        // A single node cannot distinguish a snapshot that is rolled back in place from a restart.
         if !is_clustered || self.below(2) == 0 {
             let machine = self.destination.machine(restored);
             self.destination.sim.set_disk_serial_number(machine, "copy");
