@@ -6,7 +6,7 @@ use ringlog::io::{DiskFacts, FileSystem};
 
 use crate::one_log::{append, directory_options, open};
 
-/// Each confirmed, the first ones before there are zeros ahead of them.
+/// All but the last are then deleted, which a checkpoint confirms.
 const RECORDS: i64 = 20;
 
 const SEEDS: u64 = 10;
@@ -26,8 +26,8 @@ const DISKS: [(&str, Tell); 4] = [
     }),
 ];
 
-/// How many records of a log are there after a loss of power.
-fn kept(seed: u64, tell: Option<Tell>) -> i64 {
+/// Returns the start and end offsets of a log after a power loss.
+fn kept(seed: u64, tell: Option<Tell>) -> (i64, i64) {
     let sim = Simulation::new(SimOptions::with_seed(seed));
     if seed == 0 {
         sim.lose_all_unflushed_data();
@@ -42,20 +42,25 @@ fn kept(seed: u64, tell: Option<Tell>) -> i64 {
             append(&log, reactor.wall_clock());
             log.flush_all().await.unwrap();
         }
+        log.raise_log_start(RECORDS - 1).await.unwrap();
     });
     sim.power_cut(MachineId::FIRST);
     sim.run(MachineId::FIRST, |reactor| async move {
         let (_directory, log) = open(&reactor, directory_options()).await.unwrap();
-        log.state().log_end_offset
+        let state = log.state();
+        (state.log_start_offset, state.log_end_offset)
     })
 }
 
 #[test]
 fn where_a_flush_of_the_device_is_none_what_was_confirmed_is_durable_too() {
-    let loses = |tell| (0..SEEDS).any(|seed| kept(seed, tell) != RECORDS);
+    let loses = |tell| (0..SEEDS).any(|seed| kept(seed, tell) != (RECORDS - 1, RECORDS));
     let disks = DISKS.iter().filter(|(_, tell)| loses(Some(*tell)));
     let losing: Vec<_> = disks.map(|(what, _)| what).collect();
-    assert!(losing.is_empty(), "records are lost where {losing:?}");
+    assert!(
+        losing.is_empty(),
+        "confirmed changes are lost where {losing:?}"
+    );
     // The disk does lose them when it is trusted.
     assert!(loses(Some(|_| {})), "this test would not notice");
     assert!(!loses(None));

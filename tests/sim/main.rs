@@ -48,6 +48,5 @@ mod transactions;
 mod two_crashes;
 mod verification;
 mod wall_clock;
-mod zero_ahead;
 
 use seeds::{from_env, reach, run_sample, seeds};

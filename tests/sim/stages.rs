@@ -210,7 +210,7 @@ fn check_all<F: Future<Output = ()> + 'static>(
     start_broker(&sim, shard_count.into(), settings);
     let client = sim.run(MachineId::FIRST, move |reactor| async move {
         let mut client = Client::connect(&reactor, shard_count).await;
-        // Files are there and have their zeros ahead.
+        // The first requests create the files.
         for _ in 0..20 {
             client.produce(client.near, 4000).await;
             client.produce(client.far, 4000).await;

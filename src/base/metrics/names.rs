@@ -235,7 +235,7 @@ metrics! {
             "Memory held by records in pending responses.";
         TailCacheBytes, "tail_cache_bytes", Bytes, "Memory used by the tail cache.";
         PreallocatedBytes, "preallocated_bytes", Bytes,
-            "Disk space that is zeroed or allocated after the ends of active segments.";
+            "Disk space that is allocated after the ends of active segments.";
         ProducerStateBytes, "producer_state_bytes", Bytes, "Memory used by producer state.";
         ProducerStateLimitBytes, "producer_state_limit_bytes", Bytes,
             "The node's budget for producer state. Only shard 0 reports it.";

@@ -31,7 +31,7 @@ pub use caveats::{Caveat, FileSystemSetup};
 pub use detached::{DetachedCachedFile, DetachedFile};
 pub use mapped::MappedFile;
 pub use syncs::{DeviceSyncs, Devices, may_be_of_flush};
-pub use transfers::Transfers;
+pub use transfers::{OPERATION_SIZE_MAX, Transfers};
 
 /// The unit of a write: its position and size are multiples of it. Never less than the device's
 /// physical block: a smaller write makes the device rewrite acknowledged neighbours.

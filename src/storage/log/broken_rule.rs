@@ -17,7 +17,8 @@ pub enum BrokenRule {
     LocksNothing,
     /// 5: a flush of the device counts for blocks that are not mapped on the medium.
     FlushesTheDeviceOnly,
-    /// 6: zeros count as written ahead before the size that contains them is synced.
+    /// 6: writes into the blocks ahead of a log count without a sync of its file, as with
+    /// [`BrokenRule::FlushesTheDeviceOnly`].
     CountsUnsyncedZeros,
     /// 7: what lies behind the log's end stays there.
     CutsNothing,

@@ -10,8 +10,8 @@ use std::time::Duration;
 use ringlog_base::metrics::{ShardMetrics, Work};
 use ringlog_base::types::{Monotonic, Offset, TopicPartition};
 use ringlog_runtime::io::{
-    BufferFiller, Caveat, DeviceFlush, Disk, DiskFacts, DiskSpace, OpenOptions, Permit, Reactor,
-    Semaphore, Task, Working, WriteCache,
+    BufferFiller, Caveat, DeviceFlush, Disk, DiskFacts, DiskSpace, OpenOptions, Reactor, Task,
+    Working, WriteCache,
 };
 
 use super::aborts::aborted::AbortCache;
@@ -39,9 +39,6 @@ use super::{
     BrokenRule, DirectoryFault, DirectoryState, Landmark, Landmarks, Log, LogError, TailBudget,
 };
 
-/// Logs that are zeroed ahead at the same time, per directory and shard.
-const ZEROING_LOGS_MAX: usize = 8;
-
 /// How a log directory is opened.
 #[derive(Clone)]
 pub struct DirectoryOptions {
@@ -50,7 +47,7 @@ pub struct DirectoryOptions {
     pub tail_budget: TailBudget,
     /// The largest write window: the bytes of segment writes that this shard has in flight.
     pub write_window_max: usize,
-    /// Bytes of zeros written ahead of the appenders at most, on this shard; 0 turns it off.
+    /// The most bytes that this shard allocates ahead of its logs' writes; 0 turns that off.
     pub zero_ahead_bytes_max: u64,
     /// Sealed segments that stay open for readers, on this shard.
     pub sealed_files_max: usize,
@@ -128,8 +125,8 @@ struct DirectoryInner {
     unwritten: OwnUnwritten,
     space: ShardSpace,
     delete_delay: Cell<Duration>,
-    zeroed_ahead: Cell<u64>,
-    zeroing: Semaphore,
+    /// The used part of [`DirectoryOptions::zero_ahead_bytes_max`].
+    ahead_size: Cell<u64>,
     index_cache: IndexCache,
     cold_reads: ColdReads,
     cached_files: CachedFiles,
@@ -198,8 +195,7 @@ impl LogDirectory {
                 unwritten: OwnUnwritten::new(reactor.clone(), options.unwritten.clone()),
                 space: ShardSpace::new(budget),
                 delete_delay: Cell::new(options.delete_delay),
-                zeroed_ahead: Cell::new(0),
-                zeroing: Semaphore::new(ZEROING_LOGS_MAX),
+                ahead_size: Cell::new(0),
                 index_cache: IndexCache::new(options.tail_budget.index_size()),
                 cold_reads,
                 cached_files: CachedFiles::new(options.sealed_files_max),
@@ -222,7 +218,6 @@ impl LogDirectory {
         directory.high_watermark_file().load(high_watermarks);
         directory.find_quarantines().await;
         reactor.spawn(scheduling::run(directory.clone())).detach();
-        reactor.spawn(Committer::run(directory.clone())).detach();
         reactor.spawn(checkpoint::run(directory.clone())).detach();
         reactor.spawn(removal::run(directory.clone())).detach();
         Ok(directory)
@@ -593,7 +588,6 @@ impl LogDirectory {
     /// Lets the directory's tasks see that there is nothing more to do.
     fn end_tasks(&self) {
         self.inner.scheduling.changed.notify_all();
-        self.inner.committer.stop();
         self.wake_journal_tasks();
         self.inner.checkpoints.changed.notify_all();
         self.inner.removals.changed.notify_all();
@@ -651,29 +645,29 @@ impl LogDirectory {
         self.inner.disk.unfilled_buffer(size)
     }
 
-    /// Waits until a log may be zeroed ahead.
-    pub(super) async fn zeroing_turn(&self) -> Permit {
-        self.inner.zeroing.acquire(1).await
+    /// Returns the unused part of the budget for blocks that are allocated ahead.
+    pub(super) fn free_ahead_size(&self) -> u64 {
+        let size_max = self.inner.options.zero_ahead_bytes_max;
+        size_max.saturating_sub(self.inner.ahead_size.get())
     }
 
-    /// Reserves up to `size` bytes of the budget for zeros ahead of the appenders.
-    pub(super) fn reserve_zeros(&self, size: u64) -> u64 {
-        let rest = self
-            .inner
-            .options
-            .zero_ahead_bytes_max
-            .saturating_sub(self.inner.zeroed_ahead.get());
-        let granted = size.min(rest);
-        self.inner
-            .zeroed_ahead
-            .set(self.inner.zeroed_ahead.get() + granted);
-        granted
-    }
-
-    /// Returns a log's equal share of the bytes that may be prepared ahead.
-    pub(super) fn zeros_per_log(&self) -> u64 {
+    /// Returns a log's equal share of that budget.
+    pub(super) fn ahead_size_per_log(&self) -> u64 {
         let count = self.inner.logs.borrow().len().max(1);
         self.inner.options.zero_ahead_bytes_max / count as u64
+    }
+
+    /// Charges that budget with `size` more bytes of `segment`.
+    pub(super) fn add_ahead(&self, segment: &Segment, size: u64) {
+        segment.ahead_size.update(|it| it + size);
+        self.inner.ahead_size.update(|it| it + size);
+    }
+
+    /// Refunds all but `size` of the bytes that `segment` has of that budget.
+    pub(super) fn keep_ahead(&self, segment: &Segment, size: u64) {
+        let freed = segment.ahead_size.get().saturating_sub(size);
+        segment.ahead_size.update(|it| it - freed);
+        self.inner.ahead_size.update(|it| it - freed);
     }
 
     pub(super) fn index_cache(&self) -> &IndexCache {
@@ -693,11 +687,6 @@ impl LogDirectory {
 
     pub(super) fn cached_files(&self) -> &CachedFiles {
         &self.inner.cached_files
-    }
-
-    pub(super) fn release_zeros(&self, size: u64) {
-        let left = self.inner.zeroed_ahead.get().saturating_sub(size);
-        self.inner.zeroed_ahead.set(left);
     }
 }
 

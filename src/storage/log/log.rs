@@ -25,7 +25,6 @@ use super::schedule::{Ends, Safety, Slot, WriteState};
 use super::segment::Segment;
 use super::write::readers::Readers;
 use super::write::tail::Tail;
-use super::write::zero_ahead::Rate;
 use super::{
     AppendPlan, BatchToAppend, BorrowedBatch, BrokenRule, DirectMode, LogConfig, LogDirectory,
     LogError, LogProgress, OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset,
@@ -105,7 +104,6 @@ pub(super) struct LogInner {
     /// Rolls and seals run one after the other.
     pub(super) sealing: Semaphore,
     pub(super) checkpoint: CheckpointFile,
-    pub(super) rate: Cell<Rate>,
     /// Bytes of a write, of the last ones more than of those before.
     pub(super) mean_write_size: Cell<u64>,
     pub(super) readers: RefCell<Readers>,
@@ -149,13 +147,13 @@ impl Drop for LogInner {
         let unwritten = ends.appended.bytes - ends.written.bytes;
         // A deletion does not bring its segments into their final form.
         for segment in core.segments.values() {
-            let reserved = segment.zero_reserved.take();
-            self.directory.release_zeros(reserved);
+            self.directory.keep_ahead(segment, 0);
         }
         self.directory.space().settle(unwritten);
-        let (batches, budget) = (core.tail.retire(), self.directory.tail_budget());
-        budget.remove_unwritten(unwritten);
-        budget.retire(self, batches);
+        self.directory.tail_budget().remove_unwritten(unwritten);
+        if core.tail.written_count() > 0 {
+            self.directory.tail_budget().log_dropped();
+        }
     }
 }
 
@@ -206,7 +204,6 @@ impl LogInner {
             names: Semaphore::new(1),
             sealing: Semaphore::new(1),
             checkpoint,
-            rate: Cell::new(Rate::default()),
             mean_write_size: Cell::new(0),
             readers: RefCell::default(),
             read_ahead: RefCell::default(),
@@ -480,7 +477,8 @@ impl Log {
             true => Monotonic(0),
             false => directory.disk().last_changed_at(),
         };
-        directory.unwritten().is_stuck(time, changed_at) || directory.is_journal_stuck(time)
+        let journal = directory.journal().map(Rc::as_ref);
+        directory.unwritten().is_stuck(time, changed_at, journal)
     }
 
     /// Written bytes that no flush has made durable.

@@ -35,7 +35,7 @@ use crate::log::replica::restart;
 use crate::log::retention::log_start;
 use crate::log::segment::{Segment, align_down, extension, parse_segment_name, segment_path};
 use crate::log::segment_files::remove_files;
-use crate::log::write::{roll, zero_ahead};
+use crate::log::write::roll;
 use crate::log::{
     BrokenRule, DamageReport, Landmark, Log, LogDirectory, LogError, OpenLog, RecoveryReport,
     cleaner,
@@ -210,9 +210,8 @@ async fn settle(
     }
     log.directory.register(log);
     match found {
-        Found::New => zero_ahead::prepare_ahead(log, &active),
         Found::Changed => log.directory.want_checkpoint(log),
-        Found::WithoutCheckpoint | Found::AsStopped => {}
+        Found::New | Found::WithoutCheckpoint | Found::AsStopped => {}
     }
     Ok(())
 }
@@ -570,7 +569,6 @@ impl<'a> Opening<'a> {
             .await?;
         let now = self.directory.reactor().wall_clock();
         let segment = Segment::sealed(base_offset, stop.position, end, now);
-        segment.update_covered(|covered| covered.synced_end = align_down(stop.position));
         let aborted = segment_scan.aborted.take();
         self.keep_aborts(&segment, aborted, !continues).await?;
         if continues {

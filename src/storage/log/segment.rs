@@ -14,7 +14,7 @@ use super::aborts::aborted::AbortIndex;
 use super::index::cache::FileFacts;
 use super::index::entries::SegmentIndex;
 use super::log::LogInner;
-use super::segment_state::{Phase, Preparation, Presence, SegmentState, Unflushed};
+use super::segment_state::{Phase, Preparation, Presence, SegmentState};
 use super::write::allocate_ahead::Allocation;
 use super::zero_copy::CachedSegment;
 
@@ -101,44 +101,11 @@ pub(super) struct Segment {
     pub(super) manifest: Cell<Option<SegmentManifest>>,
     /// Reads of its file under way.
     pub(super) reader_count: Cell<usize>,
-    pub(super) covered: Cell<Covered>,
-    /// Bytes of the directory's budget for zeros and allocated blocks that it holds.
-    pub(super) zero_reserved: Cell<u64>,
+    /// Its part of the directory's budget for blocks that are allocated ahead.
+    pub(super) ahead_size: Cell<u64>,
     pub(super) allocation: Cell<Allocation>,
     /// Notified when the phase changes or a preparation ends.
     pub(super) changed: Notify,
-}
-
-/// The blocks that have been written and synced with the size that contains them: rewriting them
-/// needs only a flush of the device (rule 5).
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Covered {
-    /// Everything below: written by the appender, file synced.
-    pub(super) synced_end: u64,
-    /// Zeroed ahead, file synced.
-    pub(super) zeroed_from: u64,
-    pub(super) zeroed_to: u64,
-}
-
-impl Covered {
-    /// Whether all blocks from `position` to `end` are covered.
-    pub(super) fn contains(&self, position: u64, end: u64) -> bool {
-        let position = position.max(self.synced_end);
-        position >= end || (position >= self.zeroed_from && end <= self.zeroed_to)
-    }
-
-    /// The file was synced when everything below `position` had been written.
-    pub(super) fn file_synced(&mut self, position: u64) {
-        self.synced_end = self.synced_end.max(align_up(position));
-    }
-
-    /// Zeros from `from` to `to` were written, then the file synced.
-    pub(super) fn zeros_synced(&mut self, from: u64, to: u64) {
-        if from != self.zeroed_to {
-            self.zeroed_from = from;
-        }
-        self.zeroed_to = to;
-    }
 }
 
 impl Segment {
@@ -178,8 +145,7 @@ impl Segment {
             state: Cell::new(SegmentState::new(Phase::Sealed)),
             manifest: Cell::new(None),
             reader_count: Cell::new(0),
-            covered: Cell::new(Covered::default()),
-            zero_reserved: Cell::new(0),
+            ahead_size: Cell::new(0),
             allocation: Cell::default(),
             changed: Notify::new(),
         })
@@ -259,17 +225,6 @@ impl Segment {
 
     pub(super) fn cached(&self) -> Option<Rc<CachedSegment>> {
         self.cached.borrow().clone()
-    }
-
-    /// Whether a flush of the device makes all completed writes durable.
-    pub(super) fn is_covered(&self) -> bool {
-        self.has_durable_name() && self.state.get().unflushed != Unflushed::InNewBlocks
-    }
-
-    pub(super) fn update_covered(&self, change: impl FnOnce(&mut Covered)) {
-        let mut covered = self.covered.get();
-        change(&mut covered);
-        self.covered.set(covered);
     }
 
     /// Notes the largest timestamp of a segment that takes no more batches, from an index that has

@@ -1,7 +1,5 @@
 //! The phases of a segment, as one value without I/O.
 
-use std::ops::Range;
-
 /// How far a segment's file is from its final form.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Phase {
@@ -21,46 +19,20 @@ pub(super) enum Presence {
     Dropped,
 }
 
-/// The plain writes that have completed since the last flush was submitted.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Unflushed {
-    None,
-    /// A device flush makes them durable (rule 5).
-    InCoveredBlocks,
-    /// They need a sync of the file.
-    InNewBlocks,
-}
-
 /// Work on the file after the end of its batches. Nothing else may truncate the file meanwhile.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Preparation {
     None,
-    /// Allocating or syncing, which changes no data.
+    /// Allocating, which changes no data.
     Growing,
-    /// Writing zeros or the write mark.
-    Writing {
-        from: u64,
-        to: u64,
-    },
+    /// No write may start.
     Trimming,
-}
-
-impl Preparation {
-    /// Returns whether a write of these whole units must wait.
-    pub(super) fn blocks(self, units: Range<u64>) -> bool {
-        match self {
-            Preparation::None | Preparation::Growing => false,
-            Preparation::Writing { from, to } => units.start < to && from < units.end,
-            Preparation::Trimming => true,
-        }
-    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct SegmentState {
     pub(super) phase: Phase,
     pub(super) presence: Presence,
-    pub(super) unflushed: Unflushed,
     pub(super) preparation: Preparation,
 }
 
@@ -69,7 +41,6 @@ impl SegmentState {
         SegmentState {
             phase,
             presence: Presence::Present,
-            unflushed: Unflushed::None,
             preparation: Preparation::None,
         }
     }
@@ -110,13 +81,6 @@ impl SegmentState {
             _ => Presence::Present,
         };
     }
-
-    /// Records a completed plain write. Returns whether it is the first since the last flush.
-    pub(super) fn add_unflushed(&mut self, write: Unflushed) -> bool {
-        let before = self.unflushed;
-        self.unflushed = before.max(write);
-        before == Unflushed::None
-    }
 }
 
 #[cfg(test)]
@@ -124,25 +88,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_preparation_blocks_only_the_writes_that_it_could_harm() {
-        let writing = Preparation::Writing { from: 8, to: 16 };
-        assert_eq!(
-            [0..8, 4..12, 12..20, 16..20].map(|it| writing.blocks(it)),
-            [false, true, true, false]
-        );
-        assert!(Preparation::Trimming.blocks(0..4) && !Preparation::Growing.blocks(0..4));
-    }
-
-    #[test]
-    fn later_events_undo_neither_a_drop_nor_the_need_for_a_file_sync() {
+    fn later_events_do_not_undo_a_drop() {
         let mut state = SegmentState::new(Phase::Open);
-        assert!(state.add_unflushed(Unflushed::InNewBlocks));
-        assert!(!state.add_unflushed(Unflushed::InCoveredBlocks));
         state.presence = Presence::Dropped;
         state.set_missing(false);
-        assert_eq!(
-            (state.unflushed, state.presence),
-            (Unflushed::InNewBlocks, Presence::Dropped)
-        );
+        assert_eq!(state.presence, Presence::Dropped);
     }
 }

@@ -39,7 +39,7 @@ pub(in crate::shard) const METADATA_DIRECTORY: usize = 0;
 /// Kafka's ID of the metadata topic (`Uuid.METADATA_TOPIC_ID`).
 pub(in crate::shard) const METADATA_TOPIC_ID: TopicId = TopicId(1_u128.to_be_bytes());
 
-/// Bytes of zeros that one shard may have ahead of its appenders, in each directory.
+/// The bytes that one shard may allocate ahead of its writes, in each directory.
 const ZERO_AHEAD_BYTES_MAX: u64 = 256 << 20;
 
 /// The polling interval while waiting for a directory in which no logs are being created or

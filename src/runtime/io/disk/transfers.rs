@@ -13,7 +13,7 @@ const LOCAL_ROUND_TRIP_MAX: Duration = Duration::from_micros(500);
 const DISTANCE_MAX: u128 = 8;
 
 /// Cloud volumes count a larger transfer as several operations.
-const OPERATION_SIZE_MAX: u64 = 256 << 10;
+pub const OPERATION_SIZE_MAX: u64 = 256 << 10;
 
 /// Completed reads and writes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]

@@ -22,7 +22,6 @@ use crate::log::replica::replication::ReplicationState;
 use crate::log::schedule::{Safety, WriteState};
 use crate::log::segment::Segment;
 use crate::log::write::tail::Tail;
-use crate::log::write::zero_ahead::Rate;
 use crate::log::{Log, LogConfig, LogDirectory, OnProgress, OpenLog};
 
 copied_cells! {
@@ -57,7 +56,6 @@ pub struct DetachedLog {
     replication: ReplicationCells,
     generation: u64,
     aborted_end: Offset,
-    rate: Rate,
     has_flush_timer: bool,
     truncated: TruncatedFiles,
 }
@@ -142,7 +140,6 @@ impl Log {
             replication,
             generation,
             transactions,
-            rate,
             flush_timer_armed,
             truncated,
             // These belong to this shard.
@@ -180,7 +177,6 @@ impl Log {
             replication: ReplicationCells::of(replication),
             generation: generation.get(),
             aborted_end: transactions.aborted_end.get(),
-            rate: rate.get(),
             has_flush_timer: flush_timer_armed.get(),
             truncated: truncated.take(),
         }
@@ -204,7 +200,6 @@ impl DetachedLog {
         let log = LogInner::new(directory, options, self.path, contents, checkpoint, moved);
         log.generation.set(self.generation);
         log.transactions.aborted_end.set(self.aborted_end);
-        log.rate.set(self.rate);
         log.truncated.replace(self.truncated);
         self.removals.attach(&log, &segments);
         log.cleaner.wanted_end.set(self.cleaner_wanted_end);

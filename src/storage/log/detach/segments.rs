@@ -10,7 +10,7 @@ use ringlog_runtime::io::{CachedFile, DetachedCachedFile, Notify};
 
 use crate::log::aborts::aborted::{AbortIndex, DetachedAborts};
 use crate::log::copied_cells::copied_cells;
-use crate::log::segment::{Covered, Segment};
+use crate::log::segment::Segment;
 use crate::log::segment_state::SegmentState;
 use crate::log::write::allocate_ahead::Allocation;
 use crate::log::{LogDirectory, zero_copy};
@@ -27,8 +27,7 @@ copied_cells! {
         is_max_timestamp_sure: bool,
         state: SegmentState,
         manifest: Option<SegmentManifest>,
-        covered: Covered,
-        zero_reserved: u64,
+        ahead_size: u64,
         allocation: Allocation,
     } and {
         base_offset: 0,
@@ -68,9 +67,8 @@ impl DetachedSegment {
             aborted: RefCell::new(self.aborted.attach()),
             ..self.cells.restore()
         });
-        segment
-            .zero_reserved
-            .update(|it| directory.reserve_zeros(it));
+        let ahead_size = segment.ahead_size.take();
+        directory.add_ahead(&segment, ahead_size.min(directory.free_ahead_size()));
         if let Some(file) = self.cached {
             zero_copy::adopt(directory, &segment, file.attach(directory.disk()));
         }

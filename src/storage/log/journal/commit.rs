@@ -27,8 +27,9 @@ use crate::log::{LogDirectory, LogError};
 /// A group takes at most this fraction of the ring.
 const GROUP_DIVISOR: u64 = 4;
 
-/// A smaller group waits for the running commits.
+/// A smaller group waits for the running commits, unless the last has already taken this time.
 const PIPELINED_SIZE_MIN: u64 = 64 << 10;
+const SLOW_COMMIT_TIME: Duration = Duration::from_millis(5);
 const RUNNING_COUNT_MAX: usize = 4;
 
 /// Under load, small groups start at least this far apart. A faster disk would otherwise only get
@@ -48,6 +49,7 @@ pub(super) struct Commits {
     /// Notified when the next group may be due.
     pub(super) changed: Notify,
     pub(super) progressed: Notify,
+    started_at: Cell<Monotonic>,
     /// When a commit last ended, or began after none.
     moved_at: Cell<Monotonic>,
 }
@@ -66,6 +68,8 @@ struct Group {
     follows_flushed: bool,
     /// Requests arrived while an earlier commit ran, so more will probably follow.
     is_busy: bool,
+    /// It need not wait for that commit.
+    may_overlap: bool,
 }
 
 /// Shares its batch with the log's tail.
@@ -161,19 +165,12 @@ impl Commits {
     }
 }
 
-impl LogDirectory {
-    /// Returns whether a journal's own disk has completed no commit for `time`.
-    pub(in crate::log) fn is_journal_stuck(&self, time: Duration) -> bool {
-        self.journal().is_some_and(|journal| {
-            let commits = &journal.commits;
-            journal.is_separate()
-                && commits.running_count.get() > 0
-                && self.reactor().recent().since(commits.moved_at.get()) > time
-        })
-    }
-}
-
 impl Journal {
+    /// Returns when a commit last ended or the first began, while any is running.
+    pub(in crate::log) fn last_progress(&self) -> Option<Monotonic> {
+        (self.commits.running_count.get() > 0).then(|| self.commits.moved_at.get())
+    }
+
     /// Waits until nothing writes to the rings, which take no frames.
     pub(super) async fn await_idle_rings(&self, directory: &LogDirectory) -> Result<(), LogError> {
         let commits = &self.commits;
@@ -200,9 +197,7 @@ impl Journal {
         // A group can be released while its write is stuck, which must not land on the next lap.
         let is_within_lap = || next.range().end <= self.commits.written.get() + self.ring_size();
         (next.size > 0 && running_count == 0)
-            || (next.size >= PIPELINED_SIZE_MIN
-                && running_count < RUNNING_COUNT_MAX
-                && is_within_lap())
+            || (next.may_overlap && running_count < RUNNING_COUNT_MAX && is_within_lap())
     }
 
     fn commit_if_due(&self) {
@@ -236,6 +231,8 @@ impl Journal {
         let is_cached = log.ends().kill_safe.bytes >= run.to.bytes;
         group.is_hurried |= !self.has_cached_ring() || (is_awaited && !is_cached);
         group.is_busy |= self.commits.running_count.get() > 0;
+        let running_time = log.reactor.recent().since(self.commits.started_at.get());
+        group.may_overlap = group.size >= PIPELINED_SIZE_MIN || running_time >= SLOW_COMMIT_TIME;
         if log.flushes_before_ack() {
             group.flushed.push(log, run);
         } else {
@@ -334,18 +331,18 @@ impl Journal {
 /// Starts the commits until the directory stops or fails.
 pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
     let (commits, reactor) = (&journal.commits, directory.reactor());
-    let mut started_at = Monotonic(0);
     while !directory.is_stopped() {
         if !journal.is_commit_due() {
             commits.changed.notified().await;
             continue;
         }
-        let pause = (started_at + BUSY_INTERVAL_MIN).since(reactor.recent());
+        let pause = (commits.started_at.get() + BUSY_INTERVAL_MIN).since(reactor.recent());
         if !pause.is_zero() && commits.next.borrow().is_paced() {
             reactor.sleep(pause).await;
             continue;
         }
-        started_at = reactor.recent();
+        let started_at = reactor.recent();
+        commits.started_at.set(started_at);
         let group = commits.next.replace_with(|it| it.successor());
         let head = journal.spaces[Ring::Direct as usize]
             .head
@@ -359,14 +356,12 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
             commits.moved_at.set(started_at);
         }
         commits.running_count.update(|it| it + 1);
-        (directory.unwritten()).set_running_commits(commits.running_count.get());
         let (journal, directory) = (Rc::clone(&journal), directory.clone());
         let committing = async move {
             if let Err(error) = journal.commit(&directory, &group).await {
                 directory.fail(&error);
             }
             journal.commits.running_count.update(|it| it - 1);
-            (directory.unwritten()).set_running_commits(journal.commits.running_count.get());
             journal.commits.moved_at.set(directory.reactor().recent());
             journal.commits.progressed.notify_all();
             journal.commit_if_due();

@@ -7,12 +7,6 @@ use super::rings::Journal;
 use crate::log::{LogDirectory, LogError};
 
 impl Journal {
-    #[cfg(test)]
-    pub(in crate::log) fn grow_soon(&self) {
-        self.grow_to_hold(2 * self.ring_size());
-        self.generations.changed.notify_all();
-    }
-
     /// Starts to empty the rings if they are at most half as large as `size`. Each growth sends
     /// batches to their segments for a while, so a small one is not worth it.
     pub(super) fn grow_to_hold(&self, size: u64) {
@@ -44,5 +38,15 @@ impl Journal {
         logging::info!(directory = %directory.path().display(), ring_bytes = size,
             "the journal has grown, so that its many busy partitions gather larger writes");
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    impl super::Journal {
+        pub(in crate::log) fn grow_soon(&self) {
+            self.grow_to_hold(2 * self.ring_size());
+            self.generations.changed.notify_all();
+        }
     }
 }

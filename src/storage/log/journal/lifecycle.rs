@@ -112,7 +112,7 @@ impl LogDirectory {
     }
 
     /// Fails if the directory has failed or stopped.
-    pub(super) fn check_runs(&self) -> Result<(), LogError> {
+    pub(in crate::log) fn check_runs(&self) -> Result<(), LogError> {
         self.check_works()?;
         if self.is_stopped() {
             Err(LogError::Closed)

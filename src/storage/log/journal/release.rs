@@ -30,7 +30,7 @@ const AGE_MIN: Duration = Duration::from_secs(10);
 
 /// Otherwise it waits up to this age for the checkpoints of quiet logs.
 const AGE_MAX: Duration = Duration::from_secs(70);
-const AGE_CHECK_INTERVAL: Duration = Duration::from_secs(4);
+const AGE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A generation also ends at this age, so that checkpoints cover all of it before [`AGE_MIN`].
 const OPEN_AGE_MAX: Duration = Duration::from_secs(4);
@@ -292,21 +292,11 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
             continue;
         }
         let changed = generations.changed.notified();
-        let oldest = generations.queue.borrow().front().map(|it| it.began_at);
-        let has_pins = generations
-            .queue
-            .borrow()
-            .iter()
-            .any(|it| it.pins_from.is_some());
-        let wait = match oldest.map(|began_at| (began_at + AGE_MIN).since(now)) {
-            Some(_) if has_pins => PIN_CHECK_INTERVAL,
-            Some(Duration::ZERO) => AGE_CHECK_INTERVAL,
-            Some(wait) => wait,
-            None => {
-                changed.await;
-                continue;
-            }
-        };
-        reactor.timeout(wait, changed).await;
+        let has_pins = (generations.queue.borrow().iter()).any(|it| it.pins_from.is_some());
+        match (generations.is_empty(), has_pins) {
+            (true, _) => changed.await,
+            (_, true) => drop(reactor.timeout(PIN_CHECK_INTERVAL, changed).await),
+            (_, false) => drop(reactor.timeout(AGE_CHECK_INTERVAL, changed).await),
+        }
     }
 }

@@ -2,7 +2,6 @@
 //! their heads.
 
 use std::cell::Cell;
-use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -263,19 +262,9 @@ impl Journal {
             return prepared.map_err(|error| LogError::io(&self.mapped_path, error));
         }
         let (file, path) = (&self.file, self.file.path());
-        // Zeros spare the first lap's commits the file system's log, but halve a busy disk's rate.
-        let may_allocate = directory.scheduler().is_busy(directory.reactor().now())
-            && self.home.facts.file_system.gains_from_allocation();
-        let zero = || file.write_zeros(range.start, range.end, IoClass::Background);
-        let prepared = if may_allocate {
-            match file.allocate(range.start, range.end - range.start).await {
-                Err(error) if error.kind() == ErrorKind::Unsupported => zero().await,
-                allocated => allocated,
-            }
-        } else {
-            zero().await
-        };
-        prepared.map_err(|error| LogError::io(path, error))?;
+        // In blocks that are only allocated, each commit would also wait for the file system's log.
+        let zeroed = file.write_zeros(range.start, range.end, IoClass::Background);
+        zeroed.await.map_err(|error| LogError::io(path, error))?;
         let synced = file.sync_data().await;
         synced.map_err(|error| LogError::flush(path, error))?;
         if !directory.has_failed() {

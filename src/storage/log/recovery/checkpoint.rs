@@ -568,7 +568,7 @@ pub(in crate::log) async fn make_durable(
     file: &File,
 ) -> Result<(), LogError> {
     if directory.flushes_by_device() && file.allows_shared_flush() {
-        return directory.committer().shared_device_flush().await;
+        return directory.flush_device().await;
     }
     let synced = file.sync_data().await;
     synced.map_err(|error| LogError::flush(file.path(), error))

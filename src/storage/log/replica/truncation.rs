@@ -24,7 +24,7 @@ use crate::log::recovery::cut::cut_file;
 use crate::log::replay::mixed::may_have_tearable_gap;
 use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
 use crate::log::segment_files::remove_files;
-use crate::log::write::{roll, zero_ahead};
+use crate::log::write::roll;
 use crate::log::{BrokenRule, LogError, stop, zero_copy};
 
 /// The extension of a copy that is not complete yet. Recovery removes files that end in `deleted`.
@@ -148,7 +148,7 @@ async fn settle(log: &LogInner) -> Result<(), LogError> {
     }
     let active = Rc::clone(log.core.borrow().active());
     active.prepared(log).await?;
-    zero_ahead::release(log, &active);
+    log.directory.keep_ahead(&active, 0);
     Ok(())
 }
 
@@ -166,7 +166,7 @@ pub(in crate::log) fn take_back(
     // Not sealed even briefly: readers would cache its old index and a read-only file.
     cut.segment.reopen(cut.index, log.reactor.wall_clock());
     core.segments.insert(cut.segment.base_offset, cut.segment);
-    core.tail.forget_all();
+    core.tail.forget_before(Offset::MAX);
     core.partial_unit = cut.partial_unit;
     core.unflushed.clear();
     log.schedule(|it| it.truncate(end));

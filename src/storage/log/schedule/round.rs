@@ -15,7 +15,10 @@ use ringlog_runtime::io::SharedNotify;
 pub(super) const ROUND_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A pause lasts at most this fraction of its round, or as long as one more round would idle.
-const PAUSE_DIVISOR: u32 = 5;
+const PAUSE_DIVISOR: u32 = 3;
+
+/// Prompt producers earn this many pauses, so that one late return does not split their requests.
+const PAUSE_COUNT: u8 = 3;
 
 /// The producers count as back when all but this fraction of their bytes are in flight again.
 const MISSING_DIVISOR: u64 = 16;
@@ -38,11 +41,10 @@ struct Round {
     began_at: Monotonic,
     /// An acknowledgement waits for a segment write, which more bytes would make cheaper.
     has_segment_writes: bool,
-    /// The bytes in flight when all had written.
-    written_size: u64,
     /// Producers that are back before this time are prompt.
     prompt_until: Monotonic,
-    were_prompt: bool,
+    /// How many more rounds may end with a pause, unless the producers are prompt again.
+    pauses_left: u8,
 }
 
 /// A light load only reads the atomics, and changes one of them now and then.
@@ -51,11 +53,15 @@ pub(in crate::log) struct SharedRound {
     round: Mutex<Round>,
     /// The power-safe bytes that wait for their acknowledgement.
     in_flight: AtomicU64,
+    /// Their highest value during the running round.
+    peak: AtomicU64,
     /// Their value when the producers are back, or 0 once they are.
     expected: AtomicU64,
     /// The [`Monotonic`] deadline of the running round or pause, or 0.
     deadline: AtomicU64,
-    /// In nanoseconds, of the first write of a round, which finds the disk idle. 0 is unknown.
+    /// The nanoseconds of the fastest write since a round was last written, and of the fastest
+    /// before that, or 0. The first write of a round finds the disk idle.
+    shortest: AtomicU64,
     latency: AtomicU64,
     /// Rises whenever a wait may have ended.
     version: AtomicU64,
@@ -89,24 +95,33 @@ impl SharedRound {
         self.in_flight.load(Relaxed)
     }
 
-    pub(super) fn latency(&self) -> Option<Duration> {
-        Some(Duration::from_nanos(self.latency.load(Relaxed))).filter(|it| !it.is_zero())
+    pub(super) fn latency(&self) -> Duration {
+        Duration::from_nanos(self.latency.load(Relaxed))
     }
 
-    pub(super) fn set_latency(&self, latency: Duration) {
-        self.latency.store(latency.as_nanos() as u64, Relaxed);
+    pub(super) fn write_completed(&self, time: Duration) {
+        let time = time.as_nanos() as u64;
+        let lower = |known: u64| (known == 0 || time < known).then_some(time);
+        for known in [&self.shortest, &self.latency] {
+            let _ = known.fetch_update(Relaxed, Relaxed, lower);
+        }
     }
 
     /// Replaces a scheduler's part of the bytes in flight.
     pub(super) fn publish(&self, before: u64, after: u64, now: Monotonic) {
         let change = after.wrapping_sub(before);
-        let total = self.in_flight.fetch_add(change, Relaxed);
-        if !(1..=total.wrapping_add(change)).contains(&self.expected.load(Relaxed)) {
+        let total = (self.in_flight.fetch_add(change, Relaxed)).wrapping_add(change);
+        if total > self.peak.load(Relaxed) {
+            self.peak.fetch_max(total, Relaxed);
+        }
+        if !(1..=total).contains(&self.expected.load(Relaxed)) {
             return;
         }
         let mut round = self.locked();
         self.expected.store(0, Relaxed);
-        round.were_prompt = now < round.prompt_until;
+        if now < round.prompt_until {
+            round.pauses_left = PAUSE_COUNT;
+        }
         if let Phase::Paused = round.phase {
             round.phase = Phase::Idle;
             self.deadline.store(0, Relaxed);
@@ -115,15 +130,14 @@ impl SharedRound {
     }
 
     /// Lets a scheduler whose last round was `last` join the running round, or start one. Large
-    /// writes start during the syncs of the previous round. Returns the round's number, and whether
-    /// it is new.
-    pub(super) fn join(&self, now: Monotonic, last: u64, is_large: bool) -> Option<(u64, bool)> {
+    /// writes start during the syncs of the previous round. Returns the round's number.
+    pub(super) fn join(&self, now: Monotonic, last: u64, is_large: bool) -> Option<u64> {
         let round = &mut *self.locked();
         match &mut round.phase {
             _ if now >= self.deadline() => {}
             Phase::Running { writing, unsettled } if last != round.number => {
                 (*writing, *unsettled) = (*writing + 1, *unsettled + 1);
-                return Some((round.number, false));
+                return Some(round.number);
             }
             Phase::Running { writing: 0, .. } | Phase::Paused if is_large => {}
             Phase::Running { .. } | Phase::Paused | Phase::Idle => return None,
@@ -132,21 +146,26 @@ impl SharedRound {
         round.phase = Phase::Running { writing, unsettled };
         (round.number, round.began_at) = (round.number + 1, now);
         round.has_segment_writes = false;
+        self.peak.store(self.in_flight(), Relaxed);
         self.deadline.store((now + ROUND_TIME_MAX).0, Relaxed);
-        Some((round.number, true))
+        Some(round.number)
     }
 
     /// Notes that a scheduler has written its part of round `number`.
     pub(super) fn written(&self, number: u64, has_segment_writes: bool) {
         let mut round = self.locked();
         let is_current = round.number == number;
-        round.has_segment_writes |= is_current && has_segment_writes;
-        if is_current && let Phase::Running { writing, .. } = &mut round.phase {
-            *writing -= 1;
-            if *writing == 0 {
-                round.written_size = self.in_flight();
-                self.announce(round);
+        let (true, Phase::Running { writing, .. }) = (is_current, &mut round.phase) else {
+            return;
+        };
+        *writing -= 1;
+        let is_last = *writing == 0;
+        round.has_segment_writes |= has_segment_writes;
+        if is_last {
+            if let shortest @ 1.. = self.shortest.swap(0, Relaxed) {
+                self.latency.store(shortest, Relaxed);
             }
+            self.announce(round);
         }
     }
 
@@ -157,7 +176,7 @@ impl SharedRound {
     }
 
     /// Notes that a scheduler's part of round `number` is acknowledged. The last one ends the
-    /// round, with a pause if the producers came back promptly last time.
+    /// round, with a pause if the producers came back promptly after a recent one.
     pub(super) fn settled(&self, number: u64, now: Monotonic, idle_time: Duration) {
         let mut round = self.locked();
         let is_current = round.number == number;
@@ -168,11 +187,13 @@ impl SharedRound {
         if *unsettled > 0 {
             return;
         }
-        let expected = round.written_size - round.written_size / MISSING_DIVISOR;
+        let peak = self.peak.load(Relaxed);
+        let expected = peak - peak / MISSING_DIVISOR;
         let expected = u64::from(expected > self.in_flight()) * expected;
-        let were_back = self.expected.swap(expected, Relaxed) == 0;
+        self.expected.store(expected, Relaxed);
         round.prompt_until = now + (now.since(round.began_at) / PAUSE_DIVISOR).max(idle_time);
-        let pauses = round.has_segment_writes && round.were_prompt && were_back && expected > 0;
+        let pauses = round.has_segment_writes && round.pauses_left > 0 && expected > 0;
+        round.pauses_left = round.pauses_left.saturating_sub(1);
         round.phase = if pauses { Phase::Paused } else { Phase::Idle };
         let deadline = if pauses { round.prompt_until.0 } else { 0 };
         self.deadline.store(deadline, Relaxed);

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringlog_base::types::{Monotonic, Offset};
+use ringlog_runtime::io::OPERATION_SIZE_MAX;
 
 use super::round::{ROUND_TIME_MAX, SharedRound};
-use super::sizes::{
-    DiskSizes, EFFICIENT_SIZE_MIN, FixedRoute, OPERATION_SIZE_MAX, SMALL_SIZE_MAX, window_time,
-};
+use super::sizes::{DiskSizes, EFFICIENT_SIZE_MIN, FixedRoute, SMALL_SIZE_MAX, window_time};
 use super::write_state::{Site, Totals, WriteState};
 use crate::log::segment::{WRITE_SIZE_MAX, align_down};
 
@@ -28,11 +27,17 @@ const RING_DIVISOR: u64 = 4;
 /// With this much more backlog on the disk, appends wait until a part of it is written.
 const EXCESS_SIZE_MAX: u64 = 4 << 20;
 
+/// With fewer bytes in flight, a separate step for the syncs takes much of a round's time.
+const SHORT_ROUND_SIZE_MAX: u64 = 8 << 20;
+
 /// The least write window of a shard.
 const WINDOW_SIZE_MIN: u64 = 128 << 10;
 
 /// A quiet log writes less in a second than the disk does in this time.
 const QUIET_TIME: Duration = Duration::from_millis(2);
+
+/// It may be ahead of that rate by this time.
+const QUIET_BURST_TIME: Duration = Duration::from_millis(200);
 
 /// A log's place in its scheduler.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,8 +73,7 @@ pub(in crate::log) struct Settings {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     Idle,
-    /// With the bytes that are written.
-    Writing(u64),
+    Writing,
     /// Its syncs wait for the writes of the other shards.
     Written,
     Syncing,
@@ -90,6 +94,8 @@ struct Entry<L> {
     state: WriteState,
     /// The prefix that the current turn takes.
     taken: u64,
+    /// When its batches would have arrived at the highest rate of a quiet log.
+    paced_until: Monotonic,
     is_queued: bool,
     is_held: bool,
     is_ripe: bool,
@@ -113,8 +119,8 @@ pub(in crate::log) struct Scheduler<L> {
     phase: Phase,
     round_number: u64,
     began_at: Monotonic,
-    /// It started that round, and has not completed a write of it yet.
-    is_first: bool,
+    /// The bytes that it has written in that round.
+    written_size: u64,
     /// The shared round's deadline, unless that had passed, and its version, at the last look.
     retry_at: Monotonic,
     seen_version: u64,
@@ -130,15 +136,12 @@ pub(in crate::log) struct Scheduler<L> {
     queued: VecDeque<Slot>,
     held: Vec<Slot>,
     ripe: VecDeque<Slot>,
-    /// A log with several times the usual backlog. It does not wait for the mean to rise.
-    overripe: Option<Slot>,
     window: u64,
     flying_size: u64,
     /// The last write took longer than the window is meant to allow.
     is_late: bool,
     /// Since [`Scheduler::take_counts`]: rounds, and kill-safe bytes that waited for one.
     counts: [u64; 2],
-    wanted_ring_size: u64,
 }
 
 impl<L: Clone> Scheduler<L> {
@@ -154,7 +157,7 @@ impl<L: Clone> Scheduler<L> {
             phase: Phase::Idle,
             round_number: 0,
             began_at: Monotonic(0),
-            is_first: false,
+            written_size: 0,
             retry_at: Monotonic(0),
             seen_version: 0,
             arrived: Vec::new(),
@@ -165,12 +168,10 @@ impl<L: Clone> Scheduler<L> {
             queued: VecDeque::new(),
             held: Vec::new(),
             ripe: VecDeque::new(),
-            overripe: None,
             window: window / settings.shard_count,
             flying_size: 0,
             is_late: false,
             counts: [0; 2],
-            wanted_ring_size: 0,
         }
     }
 
@@ -188,6 +189,7 @@ impl<L: Clone> Scheduler<L> {
             log,
             state,
             taken: 0,
+            paced_until: Monotonic(0),
             is_queued: false,
             is_held: false,
             is_ripe: false,
@@ -206,7 +208,6 @@ impl<L: Clone> Scheduler<L> {
         self.queued.retain(|it| *it != slot);
         self.held.retain(|it| *it != slot);
         self.ripe.retain(|it| *it != slot);
-        self.overripe.take_if(|it| *it == slot);
         state.leave_round();
         state
     }
@@ -235,7 +236,7 @@ impl<L: Clone> Scheduler<L> {
             }
         }
         if state.needs_sync() {
-            let is_writing = matches!(self.phase, Phase::Writing(_) | Phase::Written);
+            let is_writing = matches!(self.phase, Phase::Writing | Phase::Written);
             if !is_writing || (state.is_sync_awaited() && !state.is_in_round()) {
                 self.count(slot, WriteState::order_sync);
                 self.orders.push_back((slot, Order::Sync));
@@ -243,14 +244,10 @@ impl<L: Clone> Scheduler<L> {
                 self.held.push(slot);
             }
         }
-        let entry = self.entries[slot.0].as_ref().expect("it is in use");
-        let backlog = entry.state.backlog();
-        if !entry.is_ripe && backlog >= SMALL_SIZE_MAX && backlog >= self.backlog_per_log() {
-            self.entry(slot).is_ripe = true;
+        let backlog = self.state(slot).backlog();
+        let is_ripe = backlog >= SMALL_SIZE_MAX && backlog >= self.backlog_per_log();
+        if is_ripe && !std::mem::replace(&mut self.entry(slot).is_ripe, true) {
             self.ripe.push_back(slot);
-        }
-        if backlog >= 3 * self.wanted_backlog() {
-            self.overripe = Some(slot);
         }
         outcome
     }
@@ -265,15 +262,19 @@ impl<L: Clone> Scheduler<L> {
         outcome
     }
 
-    /// Notes a batch that ends before `end`, in a log that has got `rate` bytes a second lately.
-    pub(in crate::log) fn append(&mut self, slot: Slot, size: u64, end: Offset, rate: u64) {
+    /// Notes a batch that ends before `end`.
+    pub(in crate::log) fn append(&mut self, slot: Slot, size: u64, end: Offset, now: Monotonic) {
         self.count(slot, |it| it.append(size, end));
-        let to = self.state(slot).ends().appended.bytes;
-        let rate_max = self.settings.sizes.size_in(QUIET_TIME);
+        let quiet_rate = (self.settings.sizes.size_in(QUIET_TIME)).clamp(1, OPERATION_SIZE_MAX);
+        let entry = self.entry(slot);
+        let lead = entry.paced_until.since(now);
+        let time = Duration::from_nanos(size * 1_000_000_000 / quiet_rate);
+        entry.paced_until = now + (lead + time).min(2 * QUIET_BURST_TIME);
+        let to = entry.state.ends().appended.bytes;
         self.arrived.push(Arrival {
             slot,
             bytes: to - size..to,
-            is_quiet: rate < rate_max.min(OPERATION_SIZE_MAX),
+            is_quiet: lead < QUIET_BURST_TIME,
         });
     }
 
@@ -298,7 +299,7 @@ impl<L: Clone> Scheduler<L> {
         match (self.phase, self.totals.waiting) {
             (Phase::Idle, 0) => None,
             (Phase::Idle, _) => Some((self.retry_at, version)),
-            (Phase::Writing(_), _) | (Phase::Syncing, 0) => Some((own, None)),
+            (Phase::Writing, _) | (Phase::Syncing, 0) => Some((own, None)),
             (Phase::Written | Phase::Syncing, _) => Some((own, version)),
         }
     }
@@ -326,9 +327,11 @@ impl<L: Clone> Scheduler<L> {
         let size_max = align_down(size_max).clamp(OPERATION_SIZE_MAX, WRITE_SIZE_MAX);
         let state = self.state(slot);
         let size = state.next_write(site, size_max)?;
+        let sizes = self.settings.sizes;
+        let also_in_round = sizes.has_cheap_syncs && self.round.in_flight() < SHORT_ROUND_SIZE_MAX;
         let is_durable = size >= SMALL_SIZE_MAX
-            && state.gains_from_durable_write()
-            && !self.settings.sizes.has_slow_flushes();
+            && state.gains_from_durable_write(also_in_round)
+            && !sizes.has_slow_flushes();
         Some((size, is_durable))
     }
 
@@ -364,19 +367,14 @@ impl<L: Clone> Scheduler<L> {
         time: Duration,
     ) {
         self.flying_size -= bytes.end - bytes.start;
-        let is_of_round = self.state(slot).totals().writing_logs > 0;
-        if let Phase::Writing(written_size) = &mut self.phase {
-            *written_size += bytes.end - bytes.start;
-            if is_of_round && std::mem::take(&mut self.is_first) {
-                self.round.set_latency(time);
-            }
-        }
+        self.written_size += bytes.end - bytes.start;
+        self.round.write_completed(time);
         self.is_late = time > 2 * self.window_time();
         self.change(slot, |it| it.complete(bytes.end, is_durable));
     }
 
     fn window_time(&self) -> Duration {
-        window_time(self.round.latency().unwrap_or(self.settings.sizes.latency))
+        window_time(self.round.latency().max(self.settings.sizes.latency))
     }
 
     fn publish(&mut self, now: Monotonic) {
@@ -405,18 +403,17 @@ impl<L: Clone> Scheduler<L> {
                 }
             }
         }
-        if let (Phase::Writing(written_size), 0) = (self.phase, self.totals.writing_logs) {
-            if written_size > 0 && !time.is_zero() {
-                let factor = self.window_time().div_duration_f64(time);
-                self.window = (written_size as f64 * factor) as u64;
-            }
-            let has_syncs = self.held.iter().any(|it| self.state(*it).is_in_round());
-            self.round.written(self.round_number, has_syncs);
+        if self.phase == Phase::Writing && self.totals.writing_logs == 0 {
+            self.round.written(self.round_number, self.direct_count > 0);
             self.phase = Phase::Written;
         }
         if self.phase == Phase::Written
             && (time >= ROUND_TIME_MAX || self.round.is_written(self.round_number))
         {
+            if self.written_size > 0 && !time.is_zero() {
+                let factor = self.window_time().div_duration_f64(time);
+                self.window = (self.written_size as f64 * factor) as u64;
+            }
             self.phase = Phase::Syncing;
             for slot in std::mem::take(&mut self.held) {
                 self.entry(slot).is_held = false;
@@ -431,14 +428,14 @@ impl<L: Clone> Scheduler<L> {
 
     /// Returns the backlog that makes second writes efficient, as far as the ring holds it.
     fn backlog_per_log(&self) -> u64 {
-        let share = self.settings.ring_size / RING_DIVISOR / self.totals.backlog_logs.max(1);
-        self.wanted_backlog().min(share)
-    }
-
-    fn wanted_backlog(&self) -> u64 {
         let log_count = self.totals.backlog_logs.max(1) * self.settings.shard_count;
         let cheap = self.settings.sizes.size_in(BACKLOG_TIME) / log_count;
-        self.efficient_backlog().max(cheap.min(WRITE_SIZE_MAX / 2))
+        let wanted = self.efficient_backlog().max(cheap.min(WRITE_SIZE_MAX / 2));
+        wanted.min(self.ring_share(self.totals.backlog_logs))
+    }
+
+    fn ring_share(&self, log_count: u64) -> u64 {
+        self.settings.ring_size / RING_DIVISOR / log_count.max(1)
     }
 
     fn efficient_backlog(&self) -> u64 {
@@ -453,7 +450,7 @@ impl<L: Clone> Scheduler<L> {
 
     fn excess_max(&self) -> u64 {
         let excess_max = EXCESS_SIZE_MAX / self.settings.shard_count;
-        excess_max.min(self.settings.ring_size / RING_DIVISOR / 2)
+        excess_max.min(self.ring_share(2))
     }
 
     fn is_behind(&self) -> bool {
@@ -476,10 +473,7 @@ impl<L: Clone> Scheduler<L> {
     /// Writes one backlog at a time, so that commits find the disk's queue short.
     fn write_second_time(&mut self) {
         if self.queued.is_empty() && self.flying_size <= self.excess() / 2 {
-            match self.overripe.take() {
-                Some(slot) => self.change(slot, WriteState::write_backlog),
-                None => drop(self.write_ripe(0)),
-            }
+            self.write_ripe(0);
         }
     }
 
@@ -562,13 +556,13 @@ impl<L: Clone> Scheduler<L> {
         // The disk gets only second writes of these bytes, which no round would make cheaper.
         let is_free = totals.unacknowledged == 0 || (self.settings.is_journal_free && !is_large);
         if self.is_behind() {
-            self.wanted_ring_size = self.efficient_backlog() * totals.backlog_logs * RING_DIVISOR;
             if is_free {
                 return None;
             }
         } else {
             let in_flight = self.round.in_flight().max(totals.unacknowledged);
-            if is_free || (now >= self.round.deadline() && in_flight < sizes.light_size()) {
+            let is_light = now >= self.round.deadline() && in_flight < sizes.light_size();
+            if is_free || is_light || in_flight < sizes.delayed_size(self.round.latency()) {
                 return Some(Turn::Light);
             }
             let keeps_up = totals.unacknowledged <= self.window() && !self.is_late;
@@ -580,9 +574,9 @@ impl<L: Clone> Scheduler<L> {
         if self.phase != Phase::Idle && !(self.phase == Phase::Syncing && is_large) {
             return None;
         }
-        let (number, is_first) = self.round.join(now, self.round_number, is_large)?;
-        (self.round_number, self.began_at) = (number, now);
-        (self.phase, self.is_first) = (Phase::Writing(0), is_first);
+        self.round_number = self.round.join(now, self.round_number, is_large)?;
+        (self.phase, self.began_at) = (Phase::Writing, now);
+        self.written_size = 0;
         self.counts[0] += 1;
         Some(Turn::Round)
     }
@@ -638,6 +632,9 @@ impl<L: Clone> Scheduler<L> {
             slots.sort_by_cached_key(|it| Reverse(unwritten(self.entry(*it))));
         }
         let (mut journaled_size, mut write_count) = (size, 0);
+        // The journal saves no operation if the ring cannot gather a larger write.
+        let direct_size =
+            (self.direct_size()).min(self.ring_share(slots.len() as u64).max(EFFICIENT_SIZE_MIN));
         let journal_write_size = OPERATION_SIZE_MAX.max(sizes.efficient_size());
         for slot in slots {
             let entry = self.entry(slot);
@@ -646,8 +643,8 @@ impl<L: Clone> Scheduler<L> {
                 (to - entry.state.placed(), entry.state.is_power_safe());
             let (rest, total) = (journaled_size - new_size, size + write_size - new_size);
             let operation_count = write_count + 1 + rest / journal_write_size;
-            let fits = operation_count * sizes.break_even_size() <= total
-                || new_size >= self.direct_size();
+            let fits =
+                operation_count * sizes.break_even_size() <= total || new_size >= direct_size;
             if is_power_safe && new_size >= new_size_min && fits {
                 (journaled_size, size, write_count) = (rest, total, write_count + 1);
             } else {
@@ -679,9 +676,12 @@ impl<L: Clone> Scheduler<L> {
         self.round_number > 0 && now < self.began_at + ROUND_TIME_MAX
     }
 
-    /// Returns the ring size that efficient second writes needed when the disk was last behind.
+    /// Returns the ring size that efficient second writes need, or 0 while the disk keeps up. With
+    /// a journal disk, releases write the backlogs before they are in excess, so their sum counts.
     pub(in crate::log) fn wanted_ring_size(&self) -> u64 {
-        self.wanted_ring_size
+        let is_crowded = self.settings.is_journal_free && self.totals.backlog > self.ring_share(2);
+        let size = self.efficient_backlog() * self.totals.backlog_logs * RING_DIVISOR;
+        u64::from(self.is_behind() || is_crowded) * size
     }
 
     /// Returns the rounds, and the kill-safe bytes that waited for one, since the last call.

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use ringlog_runtime::io::OPERATION_SIZE_MAX;
+
 /// Fewer new bytes take the journal, because a segment write is padded to whole units.
 pub(super) const SMALL_SIZE_MAX: u64 = 12 << 10;
 
 /// Padding takes at most 4 % of a write of this size.
 pub(super) const EFFICIENT_SIZE_MIN: u64 = 96 << 10;
-
-/// Cloud volumes count a larger transfer as several operations.
-pub(super) const OPERATION_SIZE_MAX: u64 = 256 << 10;
 
 /// The least light size, unless the disk needs longer than this time for it.
 const LIGHT_SIZE_MIN: f64 = 250e3;
@@ -63,6 +62,8 @@ pub(in crate::log) struct DiskSizes {
     pub(in crate::log) flush_time: Duration,
     /// What a sync of a growing file takes longer than a flush.
     pub(in crate::log) growth_time: Duration,
+    /// It has XFS and no write cache, so concurrent `RWF_DSYNC` writes share what a sync costs.
+    pub(in crate::log) has_cheap_syncs: bool,
 }
 
 impl Default for DiskSizes {
@@ -74,6 +75,7 @@ impl Default for DiskSizes {
             latency: Duration::from_millis(1),
             flush_time: Duration::ZERO,
             growth_time: Duration::ZERO,
+            has_cheap_syncs: false,
         }
     }
 }
@@ -111,6 +113,11 @@ impl DiskSizes {
     pub(in crate::log) fn light_size(&self) -> u64 {
         let least = self.size_in(LIGHT_TIME_MAX).min(LIGHT_SIZE_MIN as u64);
         self.size_in(self.growth_time).max(least)
+    }
+
+    /// The same, once the disk's latency has risen far: each sync then takes another slow write.
+    pub(super) fn delayed_size(&self, latency: Duration) -> u64 {
+        self.size_in(latency.saturating_sub(2 * window_time(self.latency)))
     }
 
     /// Returns how long a round transfers nothing, however large it is.

@@ -119,8 +119,8 @@ impl World {
     fn append(&mut self, log: usize, size: u64) {
         let truth = &mut self.logs[log];
         (truth.batch_ends).push(truth.batch_ends.last().unwrap_or(&0) + size);
-        let (end, rate) = (truth.batch_ends.len() as Offset, log as u64 * 100_000);
-        self.schedulers[truth.shard].append(truth.slot, size, end, rate);
+        let end = truth.batch_ends.len() as Offset;
+        self.schedulers[truth.shard].append(truth.slot, size, end, self.now);
     }
 
     fn journaled(&mut self, log: usize, bytes: Range<u64>, safety: Safety) {
@@ -282,7 +282,7 @@ fn settings() -> impl Strategy<Value = Settings> {
     let rest = (
         prop::option::weighted(0.2, route),
         one_of([1, 4, 32]),
-        any::<[bool; 2]>(),
+        any::<[bool; 3]>(),
     );
     (disk, rest).prop_map(
         |((mb, operation, flush), (route, ring_mib, flags))| Settings {
@@ -290,6 +290,7 @@ fn settings() -> impl Strategy<Value = Settings> {
                 bandwidth: mb as f64 * 1e6,
                 operation_time: Duration::from_micros(operation),
                 flush_time: Duration::from_micros(flush),
+                has_cheap_syncs: flags[2],
                 ..DiskSizes::default()
             },
             route,

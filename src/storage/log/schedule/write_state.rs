@@ -193,12 +193,6 @@ impl WriteState {
         self.written == self.appended && !self.is_syncing() && !self.needs_sync()
     }
 
-    /// Returns whether completed `RWF_DSYNC` writes wait for the sync of a plain one.
-    #[cfg(test)]
-    pub(in crate::log) fn holds_back_durable_writes(&self) -> bool {
-        self.synced.bytes < self.plain && self.plain < self.written.bytes
-    }
-
     pub(super) fn is_in_round(&self) -> bool {
         self.awaited > self.acknowledged()
     }
@@ -230,10 +224,10 @@ impl WriteState {
     }
 
     /// Returns whether a durable write would replace a sync, and delay no acknowledgement.
-    pub(super) fn gains_from_durable_write(&self) -> bool {
+    pub(super) fn gains_from_durable_write(&self, also_in_round: bool) -> bool {
         self.is_power_safe()
             && self.acknowledged() < self.due
-            && self.awaited <= self.submitted
+            && (also_in_round || self.awaited <= self.submitted)
             && !self.is_hurried_after(self.submitted)
     }
 
@@ -443,5 +437,15 @@ impl WriteState {
         self.appended.end = end;
         (self.written, self.synced) = (self.appended, self.appended);
         (self.kill_safe.prefix, self.power_safe.prefix) = (self.appended, self.appended);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    impl super::WriteState {
+        /// Returns whether completed `RWF_DSYNC` writes wait for the sync of a plain one.
+        pub(in crate::log) fn holds_back_durable_writes(&self) -> bool {
+            self.synced.bytes < self.plain && self.plain < self.written.bytes
+        }
     }
 }

@@ -302,7 +302,7 @@ impl ShardSpace {
         self.credit.set(STEP);
     }
 
-    /// Claims space for zeros ahead of an appender, unless that would make space low.
+    /// Claims space for blocks ahead of the writes, unless that would make space low.
     pub(in crate::log) fn claim_optional(&self, size: u64) -> bool {
         let budget = &self.budget;
         budget.level() == SpaceLevel::Plenty && budget.claim(size, budget.low_headroom())

@@ -1,5 +1,5 @@
-//! Frees the zeros and allocated blocks after the end of an active segment when disk space is low.
-//! An idle log always frees its allocated blocks, so that busy ones get the budget.
+//! Frees the blocks after the end of an active segment when disk space is low. An idle log always
+//! does, so that busy ones get the budget.
 
 use std::rc::Rc;
 
@@ -8,7 +8,7 @@ use ringlog_runtime::io::File;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_up};
 use crate::log::segment_state::Preparation;
-use crate::log::write::{allocate_ahead, zero_ahead};
+use crate::log::write::allocate_ahead;
 use crate::log::{Log, LogError};
 
 impl Log {
@@ -52,13 +52,7 @@ impl Log {
 }
 
 async fn trim(log: &LogInner, segment: &Segment, file: &File, size: u64) -> Result<(), LogError> {
-    // Later writes allocate new blocks, which a device flush alone does not make durable (rule 5).
-    segment.update_covered(|covered| {
-        covered.synced_end = covered.synced_end.min(size);
-        covered.zeroed_from = covered.zeroed_from.min(size);
-        covered.zeroed_to = covered.zeroed_to.min(size);
-    });
-    zero_ahead::release(log, segment);
+    log.directory.keep_ahead(segment, 0);
     let truncated = file.set_size(size).await;
     truncated.map_err(|error| LogError::io(file.path(), error))?;
     let synced = file.sync_all().await;

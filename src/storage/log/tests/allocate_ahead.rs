@@ -21,6 +21,36 @@ fn ahead(log: &Log) -> u64 {
     core.active().open_file().unwrap().size() - used
 }
 
+async fn with_budget(reactor: &Reactor, size: u64) -> LogDirectory {
+    let path = PathBuf::from(DIRECTORY);
+    reactor.disk().create_dir_all(&path).await.unwrap();
+    let options = DirectoryOptions {
+        zero_ahead_bytes_max: size,
+        ..DirectoryOptions::new(path, TailBudget::new(0))
+    };
+    LogDirectory::open(reactor, options).await.unwrap()
+}
+
+#[test]
+fn neither_deleted_logs_nor_used_blocks_keep_the_budget() {
+    run(&simulation(1), |reactor| async move {
+        let directory = with_budget(&reactor, MIB).await;
+        for _ in 0..5 {
+            let log = open_log(&directory, "t", segments_of(64 * MIB)).await;
+            append_large(&reactor, &log, 12).await;
+            let mut largest = 0;
+            for _ in 0..4 {
+                append_large(&reactor, &log, 1).await;
+                largest = largest.max(ahead(&log));
+            }
+            assert!((MIB / 4..=MIB).contains(&largest), "{largest}");
+            log.delete().await.unwrap();
+        }
+        reactor.sleep(SETTLE).await;
+        assert_eq!(directory.free_ahead_size(), MIB);
+    });
+}
+
 #[test]
 fn large_writes_stop_extending_their_file() {
     run(&simulation(1), |reactor| async move {
@@ -37,20 +67,15 @@ fn large_writes_stop_extending_their_file() {
             [before, after].map(|it| it.counter_value(ShardCounter::DiskExtendingWrites));
         assert!(before > 0);
         assert_eq!(after, before);
-        assert!(ahead(&log) <= 20 * BATCH_SIZE as u64);
+        assert!(ahead(&log) <= log.size_in_bytes() * 5 / 4);
     });
 }
 
 #[test]
 fn logs_share_the_budget_and_an_idle_one_returns_its_part() {
+    const BUDGET: u64 = 256 << 10;
     run(&simulation(2), |reactor| async move {
-        let path = PathBuf::from(DIRECTORY);
-        reactor.disk().create_dir_all(&path).await.unwrap();
-        let options = DirectoryOptions {
-            zero_ahead_bytes_max: MIB,
-            ..DirectoryOptions::new(path, TailBudget::new(0))
-        };
-        let directory = LogDirectory::open(&reactor, options).await.unwrap();
+        let directory = with_budget(&reactor, BUDGET).await;
         let config = LogConfig {
             flush_before_ack: false,
             ..segments_of(64 * MIB)
@@ -68,7 +93,7 @@ fn logs_share_the_budget_and_an_idle_one_returns_its_part() {
         assert_eq!(ahead(&idle), 0);
         append_large(&reactor, &busy, 1).await;
         reactor.sleep(SETTLE).await;
-        assert_eq!(ahead(&busy), MIB);
+        assert_eq!(ahead(&busy), BUDGET);
     });
 }
 

@@ -28,7 +28,6 @@ mod truncated;
 mod truncation;
 mod write_window;
 mod wrong_indexes;
-mod zero_ahead;
 mod zero_copy;
 
 use std::path::{Path, PathBuf};

@@ -151,15 +151,17 @@ fn only_lookups_in_batches_that_expand_greatly_wait_for_a_worker() {
 }
 
 #[test]
-fn a_deleted_logs_memory_is_freed_when_another_log_needs_it() {
+fn a_deleted_log_leaves_the_tail_cache() {
     const SIZE: usize = 100_000;
     run(&simulation(61), |reactor| async move {
         let path = PathBuf::from(DIRECTORY);
         reactor.disk().create_dir_all(&path).await.unwrap();
-        let budget = TailBudget::new(SIZE * 3 / 2);
-        budget.start_small();
-        let options = DirectoryOptions::new(path, budget);
+        let options = DirectoryOptions::new(path, TailBudget::new(SIZE * 3));
         let directory = LogDirectory::open(&reactor, options).await.unwrap();
+        let log = open_log(&directory, "n", LogConfig::default()).await;
+        append_sized(&reactor, &log, SIZE);
+        log.flush_all().await.unwrap();
+        let kept_size = directory.tail_bytes();
         let deleted = open_log(&directory, "d", LogConfig::default()).await;
         let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
         builder.append(1, None, Some(&vec![7; SIZE]), &[]);
@@ -169,10 +171,7 @@ fn a_deleted_logs_memory_is_freed_when_another_log_needs_it() {
         let dropped = Rc::downgrade(&deleted.inner);
         drop(deleted);
         reactor.sleep(Duration::from_secs(1)).await;
-        assert_eq!((dropped.strong_count(), frame.is_unique()), (0, false));
-        let log = open_log(&directory, "n", LogConfig::default()).await;
-        append_sized(&reactor, &log, SIZE);
-        log.flush_all().await.unwrap();
-        assert!(frame.is_unique());
+        assert_eq!((dropped.strong_count(), frame.is_unique()), (0, true));
+        assert_eq!(directory.tail_bytes(), kept_size);
     });
 }

@@ -167,29 +167,24 @@ fn a_flush_is_never_retried() {
     });
 }
 
-/// Covers zeros ahead, with a power loss after later appends.
 #[test]
 fn low_space_frees_the_blocks_after_the_active_segments_end() {
     for seed in 0..SEEDS {
         let sim = Rc::new(simulation(seed));
         let world = Rc::clone(&sim);
         let durable_end = sim.run(MachineId::FIRST, |reactor| async move {
-            let config = LogConfig {
-                file_delete_delay: Duration::ZERO,
-                ..segments_of(64 << 10)
-            };
-            let (_directory, log) = open_managed(&reactor, config).await;
-            append(&reactor, &log, 52).await;
+            let (_directory, log) = open_managed(&reactor, segments_of(4 * MIB)).await;
+            append_sized(&reactor, &log, 300_000);
+            log.flush_all().await.unwrap();
             reactor.sleep(SETTLE).await;
-            assert_eq!(log.preallocated_bytes(), 60 << 10);
+            assert!(log.preallocated_bytes() >= 128 << 10);
             leave_free(&world, &reactor, RESERVE + 4 * MIB).await;
             reactor.sleep(SETTLE).await;
             let file = log.inner.core.borrow().active().open_file().unwrap();
-            assert!(file.size() > 32 << 10);
             log.trim_if_needed().await.unwrap();
-            assert_eq!((file.size(), log.preallocated_bytes()), (4096, 0));
+            assert_eq!(file.size(), log.size_in_bytes().next_multiple_of(4096));
             append(&reactor, &log, 1 + seed as usize % 9).await;
-            assert!(file.size() <= 16 << 10, "no zeros are written ahead");
+            assert_eq!(log.preallocated_bytes(), 0);
             log.durable_end()
         });
         sim.power_cut(MachineId::FIRST);

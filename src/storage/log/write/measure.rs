@@ -2,11 +2,15 @@
 //!
 //! The sizes are quotients of two times, so a neighbour that slows both changes them little.
 
-use std::path::Path;
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{Disk, DiskFacts, File, IoClass, OpenOptions, Reactor, WRITE_UNIT};
+use ringlog_runtime::io::{
+    Disk, DiskFacts, File, FileSystem, IoClass, OpenOptions, Reactor, Task, WRITE_UNIT, WriteCache,
+};
 
 use crate::log::schedule::DiskSizes;
 use crate::log::segment::WRITE_SIZE_MAX;
@@ -23,13 +27,13 @@ const BURST_TIME: Duration = Duration::from_millis(20);
 /// No step begins after this time.
 const TIME_MAX: Duration = Duration::from_millis(400);
 
-/// The small operations of one burst.
-const OPERATION_COUNT: u64 = 32;
+/// A burst of small writes goes to this many files, like a round.
+const FILE_COUNT: u32 = 32;
 
 struct Bursts<'a> {
     reactor: &'a Reactor,
     disk: Disk,
-    file: File,
+    path: PathBuf,
     deadline: Monotonic,
 }
 
@@ -45,9 +49,15 @@ pub(super) async fn measure_once(
     if known.get().is_some() {
         return Ok(());
     }
+    let bursts = Bursts {
+        reactor,
+        disk: disk.unobserved(),
+        path: options.path.join(FILE_NAME),
+        deadline: reactor.now() + TIME_MAX,
+    };
     let mut sizes = DiskSizes::default();
     if facts.free_bytes >= 16 * MEASURED_SIZE_MAX {
-        match measure(reactor, disk, &options.path).await {
+        match bursts.run().await {
             Ok(measured) => sizes = measured,
             Err(error @ LogError::Flush { .. }) => return Err(error),
             Err(error) => {
@@ -56,6 +66,8 @@ pub(super) async fn measure_once(
         }
     }
     let is_measured = sizes != DiskSizes::default();
+    sizes.has_cheap_syncs =
+        facts.file_system == FileSystem::Xfs && facts.write_cache == WriteCache::WriteThrough;
     let sizes = known.get_or_init(|| sizes.with(journals.stated_limits));
     logging::info!(%directory, is_measured, mb_per_second = (sizes.bandwidth / 1e6) as u64,
         break_even_bytes = sizes.break_even_size(), light_bytes = sizes.light_size(),
@@ -63,44 +75,18 @@ pub(super) async fn measure_once(
     Ok(())
 }
 
-/// Writes a temporary file in `directory`. What the time does not allow keeps its default.
-async fn measure(reactor: &Reactor, disk: &Disk, directory: &Path) -> Result<DiskSizes, LogError> {
-    let (disk, path) = (disk.unobserved(), directory.join(FILE_NAME));
-    let options = OpenOptions {
-        write: true,
-        create: true,
-        lock_within: None,
-    };
-    let failed = |error| LogError::io(&path, error);
-    let file = disk.open(&path, options).await.map_err(failed)?;
-    let bursts = Bursts {
-        reactor,
-        disk,
-        file,
-        deadline: reactor.now() + TIME_MAX,
-    };
-    let measured = bursts.run().await;
-    let removed = bursts.disk.remove_file(&path).await;
-    measured.and_then(|sizes| removed.map(|()| sizes).map_err(failed))
-}
-
 impl Bursts<'_> {
+    /// What the time does not allow keeps its default.
     async fn run(&self) -> Result<DiskSizes, LogError> {
         let (unit, mut sizes) = (WRITE_UNIT as u64, DiskSizes::default());
-        // Without blocks the writes are slower, as those of the segments will be.
-        let _ = self.file.allocate(0, MEASURED_SIZE_MAX).await;
+        let mut files = vec![self.new_file(MEASURED_SIZE_MAX).await?];
         let mut shortest = [Duration::MAX; 3];
-        for position in [0, unit, 2 * unit]
-            .into_iter()
-            .take_while(|it| *it == 0 || self.has_time())
-        {
-            self.write(position, unit, 1, 0).await?;
-            let growing = self.sync(1).await?;
-            let times = [
-                self.write(position, unit, 1, 0).await?,
-                self.sync(1).await?,
-                growing,
-            ];
+        for index in (0..3).take_while(|it| *it == 0 || self.has_time()) {
+            let range = index * unit..(index + 1) * unit;
+            self.write(&files, range.clone()).await?;
+            let growing = self.sync(&files).await?;
+            let latency = self.write(&files, range).await?;
+            let times = [latency, self.sync(&files).await?, growing];
             shortest = std::array::from_fn(|index| shortest[index].min(times[index]));
         }
         let [latency, flush_time, growing] = shortest;
@@ -109,24 +95,22 @@ impl Bursts<'_> {
         let beyond_latency = |time: Duration| time.saturating_sub(latency).max(time / 4);
         let (mut end, mut time) = (WRITE_SIZE_MAX / 4, Duration::ZERO);
         while end < MEASURED_SIZE_MAX && time < BURST_TIME && self.has_time() {
-            let size = end.min(WRITE_SIZE_MAX);
-            time = beyond_latency(self.write(end, size, end / size, size).await?);
+            time = beyond_latency(self.write(&files, end..2 * end).await?);
             (sizes.bandwidth, end) = (end as f64 / time.as_secs_f64(), 2 * end);
         }
-        self.sync(1).await?;
-        let stride = end / 2 / OPERATION_COUNT;
-        for _ in (0..2).take_while(|_| self.has_time()) {
-            let mut time = self.write(end / 2, unit, OPERATION_COUNT, stride).await?;
-            time = beyond_latency(time);
-            // A sync takes a kernel worker. Slow ones would show the flushes instead.
+        while files.len() < FILE_COUNT as usize && self.has_time() {
+            files.push(self.new_file(WRITE_SIZE_MAX / 8).await?);
+        }
+        // The first burst uses up a cloud volume's credit, and syncs what came before.
+        for first in [4, 8].into_iter().take_while(|_| self.has_time()) {
+            let range = first * unit..(first + 1) * unit;
+            time = beyond_latency(self.write(&files, range).await?);
+            // Slow syncs would show their flushes, which a round shares.
             if !sizes.has_slow_flushes() {
-                time += self
-                    .sync(OPERATION_COUNT)
-                    .await?
-                    .saturating_sub(2 * flush_time);
+                time += self.sync(&files).await?.saturating_sub(growing);
             }
             // Too low a cost loses three times as much bandwidth as one that is too high.
-            sizes.operation_time = time * 7 / 6 / OPERATION_COUNT as u32;
+            sizes.operation_time = time * 4 / 3 / FILE_COUNT;
         }
         Ok(sizes)
     }
@@ -135,41 +119,49 @@ impl Bursts<'_> {
         self.reactor.now() < self.deadline
     }
 
-    /// Returns the time of `count` writes at once, `stride` bytes apart.
-    async fn write(
-        &self,
-        at: u64,
-        size: u64,
-        count: u64,
-        stride: u64,
-    ) -> Result<Duration, LogError> {
-        let buffers = Vec::from_iter((0..count).map(|_| self.disk.buffer(size as usize)));
-        let (began, mut outcome) = (self.reactor.now(), Ok(()));
-        let start = |(buffer, index)| {
-            self.file
-                .write_at(buffer, at + index * stride, IoClass::Commit)
+    /// Returns a file that has no name, so that it is gone with its process.
+    async fn new_file(&self, size: u64) -> Result<File, LogError> {
+        let failed = |error| LogError::io(&self.path, error);
+        let options = OpenOptions {
+            write: true,
+            create: true,
+            lock_within: None,
         };
-        for write in Vec::from_iter(buffers.into_iter().zip(0..count).map(start)) {
-            outcome = outcome.and(write.await.map(drop));
-        }
-        outcome.map_err(|error| LogError::io(self.file.path(), error))?;
-        Ok(self.since(began))
+        // A crash may have left the name.
+        let _ = self.disk.remove_file(&self.path).await;
+        let file = self.disk.open(&self.path, options).await.map_err(failed)?;
+        self.disk.remove_file(&self.path).await.map_err(failed)?;
+        // Without blocks the writes are slower, as those of the segments will be.
+        let _ = file.allocate(0, size).await;
+        Ok(file)
     }
 
-    /// Returns the time of `count` syncs at once.
-    async fn sync(&self, count: u64) -> Result<Duration, LogError> {
+    /// Returns the time to write this range of all files at once.
+    async fn write(&self, files: &[File], range: Range<u64>) -> Result<Duration, LogError> {
+        let size = (range.end - range.start).min(WRITE_SIZE_MAX) as usize;
+        let parts = |file| range.clone().step_by(size).map(move |at| (file, at));
+        let with_buffer = |part| (part, self.disk.buffer(size));
+        let parts = Vec::from_iter(files.iter().flat_map(parts).map(with_buffer));
+        let start = |((file, at), buffer)| File::write_at(file, buffer, at, IoClass::Commit);
+        let time = self.time_of(parts.into_iter().map(start)).await;
+        time.map_err(|error| LogError::io(&self.path, error))
+    }
+
+    async fn sync(&self, files: &[File]) -> Result<Duration, LogError> {
+        let time = self.time_of(files.iter().map(File::sync_data)).await;
+        time.map_err(|error| LogError::flush(&self.path, error))
+    }
+
+    /// Starts all operations at once, and waits for each even if another has failed.
+    async fn time_of<T>(
+        &self,
+        all: impl Iterator<Item = Task<io::Result<T>>>,
+    ) -> io::Result<Duration> {
         let (began, mut outcome) = (self.reactor.now(), Ok(()));
-        for sync in Vec::from_iter((0..count).map(|_| self.file.sync_data())) {
-            outcome = outcome.and(sync.await);
+        for operation in Vec::from_iter(all) {
+            outcome = outcome.and(operation.await.map(drop));
         }
-        outcome.map_err(|error| LogError::flush(self.file.path(), error))?;
-        Ok(self.since(began))
-    }
-
-    fn since(&self, began: Monotonic) -> Duration {
-        self.reactor
-            .now()
-            .since(began)
-            .max(Duration::from_micros(1))
+        let time = self.reactor.now().since(began);
+        outcome.map(|()| time.max(Duration::from_micros(1)))
     }
 }

@@ -17,4 +17,3 @@ pub(super) mod tail_budget;
 pub(super) mod transactional;
 pub(super) mod unwritten;
 pub(super) mod writer;
-pub(super) mod zero_ahead;

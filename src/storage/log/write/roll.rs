@@ -8,7 +8,6 @@ use ringlog_base::metrics::{ShardCounter, Work};
 use ringlog_base::types::Timestamp;
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
 
-use super::zero_ahead;
 use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log::index::entries::NO_TIMESTAMP;
 use crate::log::index::files::IndexFiles;
@@ -112,9 +111,6 @@ pub(in crate::log) async fn create(
     }
     segment.file.replace(Some(file));
     log.retry_writes();
-    if Rc::ptr_eq(log.core.borrow().active(), &segment) {
-        zero_ahead::prepare_ahead(&log, &segment);
-    }
     let path = segment_path(&log.path, segment.base_offset, extension::SNAPSHOT);
     log.space_wait().write_file(&path, &snapshot).await?;
     let synced = disk.sync_dir(&log.path).await;
@@ -187,13 +183,13 @@ async fn seal(
 pub(in crate::log) async fn finish_file(log: &LogInner, segment: &Segment) -> Result<(), LogError> {
     assert!(segment.is_all_written(), "only what is written is cut");
     segment.prepared(log).await?;
-    zero_ahead::release(log, segment);
+    log.directory.keep_ahead(segment, 0);
     let file = segment
         .open_file()
         .expect("a segment is open until it is sealed");
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);
     let size = segment.size.get();
-    // Many blocks may have been zeroed or allocated ahead.
+    // Many blocks may have been allocated ahead.
     let shrunk = removal::shrink(&log.directory, &file, size).await;
     shrunk.map_err(|error| LogError::io(&path, error))?;
     if file.size() > size {

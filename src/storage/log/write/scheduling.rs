@@ -12,7 +12,7 @@ use ringlog_runtime::io::{Notify, Reactor};
 use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
 
 use super::shared_disk::{SAMPLE_TIME, SmallWrites};
-use super::writer;
+use super::{committer, placing, writer};
 use crate::log::journal::Journals;
 use crate::log::landmark::WritePath;
 use crate::log::log::LogInner;
@@ -113,10 +113,10 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
         {
             let log = log.upgrade().expect("a dropped log leaves its scheduler");
             match order {
-                Order::Journal(bytes) => writer::journal(&log, bytes, false),
-                Order::Cache(bytes) => writer::journal(&log, bytes, true),
+                Order::Journal(bytes) => writer::journal(&log, bytes, placing::journal),
+                Order::Cache(bytes) => writer::journal(&log, bytes, placing::cache),
                 Order::Write => writer::write(&log),
-                Order::Sync => directory.committer().request(&log),
+                Order::Sync => reactor.spawn(committer::sync(log)).detach(),
             }
         }
         let changed = scheduling.changed.notified();

@@ -147,18 +147,11 @@ impl Tail {
         }
     }
 
-    /// Takes the memory of the written batches out of a log that is dropped.
-    pub(in crate::log) fn retire(&mut self) -> VecDeque<[Bytes; 2]> {
-        let count = self.written_count();
-        let batches = self.batches.drain(..count);
-        batches.map(|batch| [batch.head, batch.body]).collect()
-    }
-
     pub(in crate::log) fn next_number(&self) -> u64 {
         self.first_number + self.batches.len() as u64
     }
 
-    fn written_count(&self) -> usize {
+    pub(in crate::log) fn written_count(&self) -> usize {
         (self.unwritten_number - self.first_number) as usize
     }
 
@@ -202,13 +195,6 @@ impl Tail {
         } else if self.batches.pop_front().is_some() {
             self.first_number += 1;
         }
-    }
-
-    /// Drops all batches, which are written; the next one gets the number that it would have got.
-    pub(in crate::log) fn forget_all(&mut self) {
-        self.forgotten_count += self.batches.len();
-        self.first_number += self.batches.len() as u64;
-        self.batches.clear();
     }
 
     /// Drops the batches below `end`, which are written.

@@ -10,8 +10,7 @@
 //!
 //! # Non-obvious
 //! - Memory is freed when an append needs it, because the allocator returns idle memory to the
-//!   system. So unwritten batches take up to half of such a budget, and the batches of a large
-//!   deleted log wait for their turn to be evicted.
+//!   system. So unwritten batches take up to half of such a budget.
 //! - A cached batch keeps its whole request frame in memory, including batches that were rejected
 //!   or that other shards have already evicted. A shard therefore also evicts a batch once the
 //!   broker has received as many bytes after it as all tail caches hold together.
@@ -19,10 +18,9 @@
 //!   most half of a shard's equal share.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
-use bytes::Bytes;
 use ringlog_base::types::{Lease, ShardId};
 use ringlog_settings::config::SharedBudget;
 
@@ -100,8 +98,6 @@ struct BudgetInner {
     index_size: Rc<Cell<usize>>,
     counts_unwritten: bool,
     written: VecDeque<WrittenRun>,
-    /// The charged batches of dropped logs. Their runs keep the addresses from being reused.
-    retired: BTreeMap<*const LogInner, VecDeque<[Bytes; 2]>>,
     /// Logs that were dropped with their batches since their runs were last removed.
     dropped_count: usize,
     node: NodeTailCache,
@@ -172,10 +168,6 @@ struct WrittenRun {
     charged_before: u64,
 }
 
-/// A dropped log's batches stay only if they have this many bytes. Their runs keep the allocation
-/// of the log itself, which is not charged.
-const RETIRED_SIZE_MIN: usize = 64 << 10;
-
 /// The runs are searched for those of dropped logs once this costs at most so many steps for each.
 const RUNS_PER_DROPPED_LOG: usize = 256;
 
@@ -204,7 +196,6 @@ impl TailBudget {
                 index_size: Rc::default(),
                 counts_unwritten: false,
                 written: VecDeque::new(),
-                retired: BTreeMap::new(),
                 dropped_count: 0,
                 node,
                 shard,
@@ -243,25 +234,15 @@ impl TailBudget {
         self.inner.borrow_mut().unwritten_size -= size as usize;
     }
 
-    /// Keeps the written batches of a log that is dropped, if their memory is worth reusing.
-    pub(in crate::log) fn retire(&self, log: &LogInner, batches: VecDeque<[Bytes; 2]>) {
-        if batches.is_empty() {
-            return;
-        }
+    /// Notes that a log was dropped with its batches. Its runs keep the allocation of the log
+    /// itself, which is not charged, so they must not wait for their eviction.
+    pub(in crate::log) fn log_dropped(&self) {
         let inner = &mut *self.inner.borrow_mut();
-        if batches.iter().flatten().map(Bytes::len).sum::<usize>() >= RETIRED_SIZE_MIN {
-            inner.retired.insert(log, batches);
-            return;
-        }
         inner.dropped_count += 1;
         if inner.dropped_count * RUNS_PER_DROPPED_LOG >= inner.written.len() {
             inner.dropped_count = 0;
-            inner.written.retain(|run| {
-                let stays =
-                    run.log.strong_count() > 0 || inner.retired.contains_key(&run.log.as_ptr());
-                inner.used -= if stays { 0 } else { run.charge };
-                stays
-            });
+            inner.written.retain(|run| run.log.strong_count() > 0);
+            inner.used = inner.written.iter().map(|run| run.charge).sum();
         }
     }
 
@@ -348,11 +329,6 @@ impl TailBudget {
                 drop(inner);
                 let mut core = log.core.borrow_mut();
                 (0..run.batch_count).for_each(|_| core.tail.evict_front());
-            } else if let Some(batches) = inner.retired.get_mut(&run.log.as_ptr()) {
-                batches.drain(..run.batch_count.min(batches.len()));
-                if batches.is_empty() {
-                    inner.retired.remove(&run.log.as_ptr());
-                }
             }
         }
     }

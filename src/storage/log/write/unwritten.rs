@@ -12,6 +12,7 @@ use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::Reactor;
 
 use crate::log::Log;
+use crate::log::journal::Journal;
 use crate::log::schedule::Totals;
 
 /// A shard publishes its part when it has changed by this many bytes, so that appends on different
@@ -25,8 +26,8 @@ pub struct UnwrittenBytes(Arc<AtomicU64>);
 /// One shard's figures.
 pub(in crate::log) struct OwnUnwritten {
     reactor: Reactor,
-    /// What waits for the disk: the scheduler's bytes, and the journal's commits.
-    due_sizes: [Cell<u64>; 2],
+    /// The scheduler has bytes that wait for the disk.
+    is_due: Cell<bool>,
     published: Cell<u64>,
     all: UnwrittenBytes,
     /// When the disk last completed a write, or was given one after none.
@@ -38,7 +39,7 @@ impl OwnUnwritten {
     pub(in crate::log) fn new(reactor: Reactor, all: UnwrittenBytes) -> OwnUnwritten {
         OwnUnwritten {
             reactor,
-            due_sizes: Default::default(),
+            is_due: Cell::new(false),
             published: Cell::new(0),
             all,
             moved_at: Cell::new(Monotonic(0)),
@@ -51,28 +52,29 @@ impl OwnUnwritten {
         self.all.0.load(Ordering::Relaxed)
     }
 
-    /// Returns whether writes are due and the disk has completed nothing for `time`. Its last
-    /// operation, at `changed_at`, need not be a write of records: a roll has many others.
-    pub(in crate::log) fn is_stuck(&self, time: Duration, changed_at: Monotonic) -> bool {
-        let moved_at = self.moved_at.get().max(changed_at);
-        self.is_due()
-            && (self.reactor.recent().since(moved_at) > time
-                || self.declared_stuck_at.get() > moved_at)
-    }
-
-    fn is_due(&self) -> bool {
-        self.due_sizes.iter().any(|it| it.get() > 0)
-    }
-
-    fn set_due(&self, index: usize, size: u64) {
-        if size > 0 && !self.is_due() {
-            self.write_completed();
+    /// Returns whether writes or commits are due and the disk has completed nothing for `time`.
+    /// Its last operation, at `changed_at`, need not be a write of records: a roll has many others.
+    pub(in crate::log) fn is_stuck(
+        &self,
+        time: Duration,
+        changed_at: Monotonic,
+        journal: Option<&Journal>,
+    ) -> bool {
+        let is_old = |at: Monotonic| self.reactor.recent().since(at) > time;
+        let committed_at = journal.and_then(Journal::last_progress);
+        if journal.is_some_and(Journal::is_separate) && committed_at.is_some_and(is_old) {
+            return true;
         }
-        self.due_sizes[index].set(size);
+        let written_at = self.is_due.get().then(|| self.moved_at.get());
+        let moved_at = written_at.into_iter().chain(committed_at).min();
+        let moved_at = moved_at.map(|it| it.max(changed_at));
+        moved_at.is_some_and(|it| is_old(it) || self.declared_stuck_at.get() > it)
     }
 
     pub(super) fn update(&self, Totals { unwritten, due, .. }: Totals) {
-        self.set_due(0, due);
+        if !self.is_due.replace(due > 0) && due > 0 {
+            self.write_completed();
+        }
         if unwritten.abs_diff(self.published.get()) >= PUBLISHED_STEP {
             // A decrease wraps around.
             let change = unwritten.wrapping_sub(self.published.replace(unwritten));
@@ -82,10 +84,6 @@ impl OwnUnwritten {
 
     pub(super) fn write_completed(&self) {
         self.moved_at.set(self.reactor.now());
-    }
-
-    pub(in crate::log) fn set_running_commits(&self, count: usize) {
-        self.set_due(1, count as u64);
     }
 }
 

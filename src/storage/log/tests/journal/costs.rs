@@ -102,6 +102,9 @@ fn writes_of_six_large_groups(seed: u64) -> u64 {
 fn a_stream_of_small_appends_gets_at_most_five_commits_in_a_millisecond() {
     run(&simulation(4), async |reactor| {
         let (directory, logs) = warm(&reactor, 1).await;
+        // The ring's next step has a flush of its own.
+        append_sized(&reactor, &logs[0], 100);
+        reactor.sleep(Duration::from_millis(100)).await;
         let flushes = || disk_operations(&directory)[1];
         let (mut starts, mut known) = (Vec::new(), flushes());
         while starts.len() < 50 {

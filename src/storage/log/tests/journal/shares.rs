@@ -254,7 +254,7 @@ fn a_drive_that_seeks_gets_large_writes() {
         // A round takes over a second.
         rig.percent(RAID.limits, 2000..14_000).await
     });
-    assert!(percent >= 18, "{percent} %");
+    assert!(percent >= 20, "{percent} %");
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn a_disk_whose_writes_become_slow_delays_a_batch_by_few_of_them() {
     });
     waits.sort_unstable();
     assert_eq!(waits.len(), 1400);
-    assert!(waits[700] <= 3 * WRITE_TIME, "{:?}", waits[700]);
+    assert!(waits[700] <= 2 * WRITE_TIME, "{:?}", waits[700]);
 }
 
 #[test]
@@ -329,7 +329,7 @@ fn a_quiet_log_passes_the_rounds_of_eight_producers() {
 
 #[test]
 fn a_thousand_logs_use_both_limits_of_a_cloud_volume() {
-    check(GP3, WIDE, 55);
+    check(GP3, WIDE, 60);
 }
 
 #[test]
