@@ -160,6 +160,12 @@ impl Scene {
             |shard, event: &Event| shard == part.shard && event.kind == EventKind::Running;
         let is_move = |_, event: &Event| event.work == Some(Work::ShardMoves);
         match part.cause {
+            // Many short faults are no stall, but the shard sees the completion only after them.
+            SlowFlush | SlowWrite
+                if self.filling_work(part, on_shard) == Some(Work::PageFaults) =>
+            {
+                (part.cause, part.work) = (StalledCore, Some(Work::PageFaults));
+            }
             SlowFlush | SlowWrite | SlowRead => {
                 self.judge_disk(part);
                 if part.work.is_none_or(|it| it == Work::Records) && self.creates_logs(part) {

@@ -195,6 +195,20 @@ fn a_shard_is_held_up_only_by_its_own_work_or_by_a_move() {
 }
 
 #[test]
+fn a_flush_that_page_faults_fill_is_not_called_slow() {
+    for (fault_count, expected) in [(1, Cause::SlowFlush), (3, Cause::StalledCore)] {
+        let (flights, recorders) = recorders();
+        for start in (0..fault_count).map(|it| it * 10) {
+            let span = ms(start)..ms(start + 8);
+            recorders[SHARD.index()].record_notable(EventKind::Running, Work::PageFaults, span);
+        }
+        let mut part = Part::new(Cause::SlowFlush, SHARD, ms(0)..ms(40));
+        flights.scene(ms(0)..ms(40), ms(40)).attribute(&mut part);
+        assert_eq!(part.cause, expected);
+    }
+}
+
+#[test]
 fn many_new_logs_explain_a_slow_flush_unless_they_have_stalled_too() {
     for (opening_count, creation_ms, wait_ms, expected) in [
         (20, 30, 20, "disk busy with topic creation"),
