@@ -287,6 +287,27 @@ mod tests {
     }
 
     #[test]
+    fn a_degradation_has_these_bytes() {
+        let of_directory = Degradation {
+            directories: vec![DirectoryId([7; 16])],
+            is_manual: true,
+            relapse_count: 2,
+        };
+        for (degradation, last) in [
+            (None, vec![0]),
+            (Some(Degradation::default()), vec![1, 0, 0, 0]),
+            (
+                Some(of_directory),
+                [&[1, 1][..], &[7; 16], &[1, 2]].concat(),
+            ),
+        ] {
+            let record = AnyRecord::Cluster(ClusterRecord::Degradation(3, degradation));
+            assert_eq!(record.encode(), [&[1, 60, 0, 6][..], &last].concat());
+            assert_eq!(AnyRecord::decode(&record.encode()), Ok(record));
+        }
+    }
+
+    #[test]
     fn a_partitions_extra_state_has_the_lowest_version_that_holds_it() {
         let of = TopicIdPartition {
             topic_id: ringlog_base::types::TopicId([7; 16]),
