@@ -38,15 +38,15 @@ class Row:
     fault_s: float = 16
     is_on_controller: bool = False
     has_journal_disks: bool = False
-    # The size of a topic that the node must copy to an empty disk.
-    copy_size: int = 0
+    # The node restarts after the fault, and copies a large topic too.
+    is_rebuild: bool = False
     # Follows once the first node is out of the ISRs.
     second_fault: Fault | None = None
     settings: dict[str, object] = field(default_factory=dict)
     topic_configs: dict[str, str] = field(default_factory=dict)
 
     def runs_on_kafka(self) -> bool:
-        return not (self.has_journal_disks or self.copy_size or self.second_fault)
+        return not (self.has_journal_disks or self.is_rebuild or self.second_fault)
 
 
 def slow_disk(limits: Limits) -> Fault:
@@ -120,7 +120,7 @@ ROWS = {
             "at most twice the healthy p50, and the copy takes at most twice its disk's time",
             p50_factor_max=2, copy_factor_max=2,
         ),
-        copy_size=240_000_000,
+        is_rebuild=True,
     ),
     "all-slow": Row(
         "all disks take 300 ms", slow_everywhere, Target("nothing moves", may_move=False)

@@ -104,7 +104,7 @@ class Run:
             raise RunError("the active controller has changed before the fault")
         faulted = gaps_from = self.log(row.text)
         row.fault(self.cluster, self.roles.slow)
-        if row.copy_size:
+        if row.is_rebuild:
             gaps_from = after_from = self.rebuild(schedule.copy_size, outcome)
         elif row.second_fault:
             self.await_removal()
