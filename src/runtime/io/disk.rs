@@ -597,7 +597,8 @@ impl File {
             let mut at = position;
             while at < end {
                 let budget_count = (file.disk.background.capacity() / ZERO_WRITE_SIZE).max(1);
-                let size_max = ZERO_WRITE_SIZE * file.disk.distance().min(budget_count);
+                let count = file.disk.distance().max(file.disk.slowness());
+                let size_max = ZERO_WRITE_SIZE * count.min(budget_count);
                 let size = (end - at).min(size_max as u64) as usize;
                 let zeros = file.disk.take_zeros(size);
                 let write = || file.write_at(zeros, at, class);

@@ -12,6 +12,9 @@ use super::Disk;
 const LOCAL_ROUND_TRIP_MAX: Duration = Duration::from_micros(500);
 const DISTANCE_MAX: u128 = 8;
 
+/// Queues seldom delay a write for longer on a healthy disk.
+const QUEUED_WRITE_TIME_MAX: Duration = Duration::from_millis(25);
+
 /// Cloud volumes count a larger transfer as several operations.
 pub const OPERATION_SIZE_MAX: u64 = 256 << 10;
 
@@ -34,6 +37,7 @@ impl AddAssign for Transfers {
 #[derive(Default)]
 pub(super) struct Meter {
     shortest_write: Cell<Option<Duration>>,
+    latest_write: Cell<Duration>,
     untaken: Cell<Transfers>,
 }
 
@@ -43,6 +47,7 @@ impl Meter {
         let round_trip = self.shortest_write.get().map_or(time, |it| it.min(time));
         if kind == Distribution::DiskWriteTime {
             self.shortest_write.set(Some(round_trip));
+            self.latest_write.set(time);
         }
         let size = size as u64;
         let mut transfers = self.untaken.get();
@@ -68,6 +73,12 @@ impl Disk {
     pub fn distance(&self) -> usize {
         let round_trip = self.round_trip().unwrap_or_default();
         (round_trip.as_nanos() / LOCAL_ROUND_TRIP_MAX.as_nanos()).clamp(1, DISTANCE_MAX) as usize
+    }
+
+    /// Returns the same factor for a disk that has become slow, or 0.
+    pub(super) fn slowness(&self) -> usize {
+        let time = self.meter.latest_write.get();
+        (time.as_nanos() / QUEUED_WRITE_TIME_MAX.as_nanos()).min(DISTANCE_MAX) as usize
     }
 
     /// Returns what this disk and its clones have completed since the last call.

@@ -12,7 +12,8 @@ use crate::log::segment::{align_down, align_up};
 const STEP_DIVISOR_MAX: u64 = 128;
 const STEP_DIVISOR_MIN: u64 = 8;
 
-/// The step doubles if the last one lasted less than the first time, and halves after the second.
+/// The step doubles if the last one lasted less than the first time beyond its preparation, and
+/// halves after the second. Both grow with that preparation, which takes seconds on a slow disk.
 const STEP_TIME_MIN: Duration = Duration::from_millis(50);
 const STEP_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -30,7 +31,7 @@ pub(super) struct RingSpace {
     pub(super) prepared: Cell<u64>,
     pub(super) is_preparing: Cell<bool>,
     step: Cell<u64>,
-    prepared_at: Cell<Monotonic>,
+    began_and_ended_at: Cell<[Monotonic; 2]>,
 }
 
 impl RingSpace {
@@ -44,7 +45,7 @@ impl RingSpace {
             prepared: Cell::new(0),
             is_preparing: Cell::new(false),
             step: Cell::new(align_up(size / STEP_DIVISOR_MAX)),
-            prepared_at: Cell::new(Monotonic(0)),
+            began_and_ended_at: Cell::default(),
         }
     }
 
@@ -90,11 +91,10 @@ impl RingSpace {
     }
 
     /// Notes that the positions of [`RingSpace::next_range`] are prepared.
-    pub(super) fn extend(&self, range: Range<u64>) {
-        if self.is_new(range.start) {
-            self.allocated_size
-                .update(|it| it + range.end - range.start);
-        }
+    pub(super) fn extend(&self, range: Range<u64>, now: Monotonic) {
+        self.began_and_ended_at.update(|it| [it[0], now]);
+        let end_in_ring = (range.end - 1) % self.size() + 1;
+        self.allocated_size.update(|it| it.max(end_in_ring));
         self.prepared.set(range.end);
     }
 
@@ -111,11 +111,12 @@ impl RingSpace {
 
     /// Returns the positions to prepare next. They do not wrap around, and all or none are new.
     pub(super) fn next_range(&self, now: Monotonic) -> Range<u64> {
-        let lasted = now.since(self.prepared_at.replace(now));
+        let [began_at, ended_at] = self.began_and_ended_at.replace([now; 2]);
+        let (busy, idle) = (ended_at.since(began_at), now.since(ended_at));
         let from = self.prepared.get();
-        if from > 0 && lasted < STEP_TIME_MIN {
+        if from > 0 && idle < STEP_TIME_MIN + busy {
             self.resize_step(self.step.get() * 2);
-        } else if lasted > STEP_TIME_MAX {
+        } else if idle > STEP_TIME_MAX + 4 * busy {
             self.resize_step(self.step.get() / 2);
         }
         let limit = if self.is_new(from) {

@@ -232,7 +232,7 @@ impl Journal {
         directory.space().settle(claimed_size);
         match &prepared {
             Ok(()) => {
-                space.extend(start..end);
+                space.extend(start..end, directory.reactor().now());
                 // The direct ring needs nothing after its first lap.
                 if ring == Ring::Direct {
                     space.skip_allocated();

@@ -59,8 +59,8 @@ pub(in crate::log) struct SharedRound {
     expected: AtomicU64,
     /// The [`Monotonic`] deadline of the running round or pause, or 0.
     deadline: AtomicU64,
-    /// The nanoseconds of the fastest write since a round was last written, and of the fastest
-    /// before that, or 0. The first write of a round finds the disk idle.
+    /// The nanoseconds of the fastest write since the latest round began, and of the fastest since
+    /// the latest that a scheduler has written, or 0. A round's first write finds the disk idle.
     shortest: AtomicU64,
     latency: AtomicU64,
     /// Rises whenever a wait may have ended.
@@ -146,6 +146,7 @@ impl SharedRound {
         round.phase = Phase::Running { writing, unsettled };
         (round.number, round.began_at) = (round.number + 1, now);
         round.has_segment_writes = false;
+        self.shortest.store(0, Relaxed);
         self.peak.store(self.in_flight(), Relaxed);
         self.deadline.store((now + ROUND_TIME_MAX).0, Relaxed);
         Some(round.number)
@@ -153,18 +154,17 @@ impl SharedRound {
 
     /// Notes that a scheduler has written its part of round `number`.
     pub(super) fn written(&self, number: u64, has_segment_writes: bool) {
+        if let shortest @ 1.. = self.shortest.load(Relaxed) {
+            self.latency.store(shortest, Relaxed);
+        }
         let mut round = self.locked();
         let is_current = round.number == number;
+        round.has_segment_writes |= is_current && has_segment_writes;
         let (true, Phase::Running { writing, .. }) = (is_current, &mut round.phase) else {
             return;
         };
         *writing -= 1;
-        let is_last = *writing == 0;
-        round.has_segment_writes |= has_segment_writes;
-        if is_last {
-            if let shortest @ 1.. = self.shortest.swap(0, Relaxed) {
-                self.latency.store(shortest, Relaxed);
-            }
+        if *writing == 0 {
             self.announce(round);
         }
     }

@@ -2,7 +2,7 @@
 //! time, and returns the next writes and syncs. `docs/architecture.md` has a picture.
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ const QUIET_TIME: Duration = Duration::from_millis(2);
 const QUIET_BURST_TIME: Duration = Duration::from_millis(200);
 
 /// A log's place in its scheduler.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::log) struct Slot(usize);
 
 /// What the scheduler wants done next. It is told the outcome before it is asked again.
@@ -97,7 +97,6 @@ struct Entry<L> {
     /// When its batches would have arrived at the highest rate of a quiet log.
     paced_until: Monotonic,
     is_queued: bool,
-    is_held: bool,
     is_ripe: bool,
 }
 
@@ -134,7 +133,7 @@ pub(in crate::log) struct Scheduler<L> {
     orders: VecDeque<(Slot, Order)>,
     /// Logs that wait for the window, for their sync, and for a second write.
     queued: VecDeque<Slot>,
-    held: Vec<Slot>,
+    held: BTreeSet<Slot>,
     ripe: VecDeque<Slot>,
     window: u64,
     flying_size: u64,
@@ -166,7 +165,7 @@ impl<L: Clone> Scheduler<L> {
             direct_count: 0,
             orders: VecDeque::new(),
             queued: VecDeque::new(),
-            held: Vec::new(),
+            held: BTreeSet::new(),
             ripe: VecDeque::new(),
             window: window / settings.shard_count,
             flying_size: 0,
@@ -191,7 +190,6 @@ impl<L: Clone> Scheduler<L> {
             taken: 0,
             paced_until: Monotonic(0),
             is_queued: false,
-            is_held: false,
             is_ripe: false,
         });
         self.change(slot, |_| ());
@@ -206,7 +204,7 @@ impl<L: Clone> Scheduler<L> {
         self.waiting.retain(|it| it.slot != slot);
         self.orders.retain(|it| it.0 != slot);
         self.queued.retain(|it| *it != slot);
-        self.held.retain(|it| *it != slot);
+        self.held.remove(&slot);
         self.ripe.retain(|it| *it != slot);
         state.leave_round();
         state
@@ -240,8 +238,8 @@ impl<L: Clone> Scheduler<L> {
             if !is_writing || (state.is_sync_awaited() && !state.is_in_round()) {
                 self.count(slot, WriteState::order_sync);
                 self.orders.push_back((slot, Order::Sync));
-            } else if !std::mem::replace(&mut entry.is_held, true) {
-                self.held.push(slot);
+            } else {
+                self.held.insert(slot);
             }
         }
         let backlog = self.state(slot).backlog();
@@ -412,11 +410,12 @@ impl<L: Clone> Scheduler<L> {
         {
             if self.written_size > 0 && !time.is_zero() {
                 let factor = self.window_time().div_duration_f64(time);
-                self.window = (self.written_size as f64 * factor) as u64;
+                // A round that was in time does not show the disk's limit.
+                let size_min = u64::from(factor >= 1.0) * self.window;
+                self.window = size_min.max((self.written_size as f64 * factor) as u64);
             }
             self.phase = Phase::Syncing;
             for slot in std::mem::take(&mut self.held) {
-                self.entry(slot).is_held = false;
                 self.change(slot, |_| ());
             }
         }

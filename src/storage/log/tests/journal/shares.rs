@@ -257,40 +257,49 @@ fn a_drive_that_seeks_gets_large_writes() {
     assert!(percent >= 20, "{percent} %");
 }
 
-#[test]
-fn a_disk_whose_writes_become_slow_delays_a_batch_by_few_of_them() {
-    const WRITE_TIME: Duration = Duration::from_millis(300);
-    let mut waits = on_disk(GP3, Journals::default(), async |rig| {
+const SLOW_WRITE_TIME: Duration = Duration::from_millis(300);
+
+/// Returns the median wait for a batch of `size` bytes every 5 ms, once writes have become slow.
+fn median_wait_on_slow_disk(size: usize, fast_count: usize) -> Duration {
+    const SLOW_COUNT: usize = 1400;
+    let mut waits = on_disk(GP3, Journals::default(), async move |rig| {
         let (mut logs, waits) = (Vec::new(), Rc::new(RefCell::new(Vec::new())));
         for index in 0..6 {
             logs.push(rig.open(index, true).await);
         }
-        for (index, log) in (0..2000).zip(logs.iter().cycle()) {
-            if index == 600 {
-                rig.limit(
-                    DIRECTORY,
-                    DiskLimits {
-                        latency: WRITE_TIME,
-                        ..GP3
-                    },
-                );
+        for (index, log) in (0..fast_count + SLOW_COUNT).zip(logs.iter().cycle()) {
+            if index == fast_count {
+                let latency = SLOW_WRITE_TIME;
+                rig.limit(DIRECTORY, DiskLimits { latency, ..GP3 });
             }
             let (log, reactor, waits) = (log.clone(), rig.reactor.clone(), Rc::clone(&waits));
             let producing = async move {
                 let began = reactor.now();
-                append_sized(&reactor, &log, 10_000);
+                append_sized(&reactor, &log, size);
                 acknowledged(&log).await;
-                (waits.borrow_mut()).extend((index >= 600).then(|| reactor.now().since(began)));
+                let wait = reactor.now().since(began);
+                (waits.borrow_mut()).extend((index >= fast_count).then_some(wait));
             };
             rig.reactor.spawn(producing).detach();
             rig.reactor.sleep(Duration::from_millis(5)).await;
         }
-        rig.reactor.sleep(10 * WRITE_TIME).await;
+        rig.reactor.sleep(10 * SLOW_WRITE_TIME).await;
         waits.take()
     });
     waits.sort_unstable();
-    assert_eq!(waits.len(), 1400);
-    assert!(waits[700] <= 2 * WRITE_TIME, "{:?}", waits[700]);
+    assert_eq!(waits.len(), SLOW_COUNT, "{size} {fast_count}");
+    waits[SLOW_COUNT / 2]
+}
+
+/// The rings are in their first lap. Where a round meets the change, the shards' rounds time out.
+#[test]
+fn a_disk_whose_writes_become_slow_delays_a_batch_by_few_of_them() {
+    for fast_count in [100, 301, 600, 777] {
+        for size in [3_000, 10_000, 20_000] {
+            let wait = median_wait_on_slow_disk(size, fast_count);
+            assert!(wait <= 2 * SLOW_WRITE_TIME, "{size} {fast_count}: {wait:?}");
+        }
+    }
 }
 
 #[test]
