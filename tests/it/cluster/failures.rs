@@ -12,8 +12,10 @@ use crate::cluster_harness::{Roles, TestCluster, wait_for};
 use crate::groups::coordinator::{commit, committed};
 use crate::records::batch;
 use crate::topics::{
-    ACKS_ALL, LATEST, LIST_OFFSETS_VERSION, code, list_offset_in, produce_in, text, values,
+    ACKS_ALL, FetchOptions, LATEST, LIST_OFFSETS_VERSION, code, fetch_in, init_producer_id,
+    list_offset_in, produce_in, text, values,
 };
+use crate::transactor::coordinator_of;
 
 /// With [`NO_TIMEOUTS`] on the controller, only the brokers' own checks use the short session.
 const SHORT_SESSION: &str = "broker.session.timeout.ms=1000\nbroker.heartbeat.interval.ms=200\n\
@@ -71,6 +73,10 @@ fn a_broker_without_the_controller_redirects_clients_only_while_it_cannot_commit
         let listed = list_offset_in(&mut wire, LIST_OFFSETS_VERSION, topic, 0, LATEST);
         assert_eq!(listed.error_code, error);
     }
+    // A client that is given this broker as the leader would come back without a lookup.
+    let fetched = fetch_in(&mut wire, 16, &topic, (0, 0), FetchOptions::default());
+    assert_eq!(fetched.error_code, not_leader);
+    assert_eq!(fetched.current_leader.leader_id.0, -1);
     assert_eq!(
         commit(&mut wire, "g", 2),
         ResponseError::NotCoordinator.code()
@@ -96,6 +102,27 @@ fn a_broker_without_the_controller_redirects_clients_only_while_it_cannot_commit
     others.iter().for_each(|&other| cluster.resume(other));
     cluster.produce(&topic, 0, &batch(&["b"]));
     wait_for_commit(&cluster, id, 3);
+}
+
+#[test]
+fn an_isolated_transaction_coordinator_redirects_the_requests_that_wait() {
+    let mut cluster = with_short_sessions();
+    cluster.format_and_start(&[9, 1, 2, 3]);
+    let id = wait_for("a coordinator", || {
+        coordinator_of(&mut cluster.connect(1), "x")
+    });
+    let request = init_producer_id(60_000).with_transactional_id(Some(text("x").into()));
+    let mut wire = cluster.connect(id);
+    wait_for("a producer ID", || {
+        (wire.call(4, &request).error_code == 0).then_some(())
+    });
+    cluster.kill(9);
+    [id % 3 + 1, (id + 1) % 3 + 1]
+        .into_iter()
+        .for_each(|other| cluster.pause(other));
+
+    let error_code = wire.call(4, &request).error_code;
+    assert_eq!(error_code, ResponseError::NotCoordinator.code());
 }
 
 #[test]

@@ -252,17 +252,18 @@ fn name_leaders(call: &Call, parts: &mut FetchResponseBody) {
     for topic in &mut parts.topics {
         let (topic_id, partitions) = (topic.topic_id, &mut topic.partitions);
         for partition in partitions {
-            let is_moved = [
-                KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
-                KafkaErrorCode::FENCED_LEADER_EPOCH,
-            ]
-            .iter()
-            .any(|error| error.code() == partition.error_code);
             let key = TopicIdPartition {
                 topic_id,
                 partition: partition.index,
             };
-            if is_moved && let Some((leader, epoch)) = hints.leader_of(call, key) {
+            let hint = if partition.error_code == KafkaErrorCode::NOT_LEADER_OR_FOLLOWER.code() {
+                hints.other_leader_of(call, key)
+            } else if partition.error_code == KafkaErrorCode::FENCED_LEADER_EPOCH.code() {
+                hints.leader_of(call, key)
+            } else {
+                None
+            };
+            if let Some((leader, epoch)) = hint {
                 partition.tags.get_or_insert_default().current_leader = LeaderIdAndEpoch::default()
                     .with_leader_id(leader)
                     .with_leader_epoch(epoch);

@@ -502,15 +502,9 @@ fn failed_partition(
         .with_log_append_time_ms(result.log_append_time)
         .with_log_start_offset(result.log_start_offset)
         .with_error_message(result.error_message.map(StrBytes::from_string));
-    let is_elsewhere = |(leader, _)| leader != call.node.config.node_id;
     if result.error == KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
         && call.header.api_version >= ProduceResponseWriter::CURRENT_LEADER_VERSION_MIN
-        && call
-            .node
-            .shard
-            .leader_of(partition)
-            .is_some_and(is_elsewhere)
-        && let Some((leader, epoch)) = hints.leader_of(call, partition)
+        && let Some((leader, epoch)) = hints.other_leader_of(call, partition)
     {
         response.current_leader = LeaderIdAndEpoch::default()
             .with_leader_id(leader)

@@ -120,6 +120,6 @@ pub(super) fn leader_for(
     error_code: i16,
 ) -> Option<(NodeId, LeaderEpoch)> {
     let is_moved = error_code == KafkaErrorCode::NOT_LEADER_OR_FOLLOWER.code();
-    let leader = is_moved.then(|| hints.leader_of(call, partition))?;
+    let leader = is_moved.then(|| hints.other_leader_of(call, partition))?;
     Some(leader.map_or((-1, -1), |(id, epoch)| (id.0, epoch)))
 }

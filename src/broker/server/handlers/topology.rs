@@ -174,6 +174,16 @@ impl LeaderHints {
         Some((BrokerId(leader), epoch))
     }
 
+    /// The same after NOT_LEADER_OR_FOLLOWER. An isolated broker's metadata may still name itself.
+    pub(super) fn other_leader_of(
+        &mut self,
+        call: &Call,
+        partition: TopicIdPartition,
+    ) -> Option<(BrokerId, LeaderEpoch)> {
+        let (leader, _) = call.node.shard.leader_of(partition)?;
+        (leader != call.node.config.node_id).then(|| self.leader_of(call, partition))?
+    }
+
     /// Returns the named leaders that the client can reach.
     pub(super) fn endpoints(self, call: &Call) -> Vec<BrokerNode> {
         if self.named.is_empty() {

@@ -17,7 +17,8 @@ use crate::shard::kernel::core::Core;
 /// The least time between heartbeats. They follow each metadata change this closely.
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
 
-/// The interval while the broker waits for the controller to unfence it, release it or elect.
+/// The interval while the broker waits for the controller to unfence, release or degrade it,
+/// or to elect.
 const INTERVAL_WHILE_WAITING: Duration = Duration::from_millis(200);
 
 /// A heartbeat goes without its log ends if a shard takes longer to report them.
@@ -47,6 +48,10 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
             recorded.verify(&mut heartbeat.leaderless);
         }
         let lacks_reports = heartbeat.leaderless.len() < leaderless.len();
+        // Only a response brings the order to drain, and the controller waits for a short time.
+        let own_id = core.config().node_id;
+        let awaits_drain = heartbeat.health.slow.iter().any(|it| it.node_id == own_id)
+            && image.degradation(own_id).is_none();
         let is_answered = send(&core, &node, heartbeat).await;
         if !is_answered {
             drain::give_up(&core, &node);
@@ -58,7 +63,7 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
                 node.quorum.waiting_reason()
             );
         }
-        let is_waiting = !is_answered || lacks_reports || !image.is_active(core.config().node_id);
+        let is_waiting = !is_answered || lacks_reports || awaits_drain || !image.is_active(own_id);
         let interval = match is_waiting {
             true => config.heartbeat_interval.min(INTERVAL_WHILE_WAITING),
             false => config.heartbeat_interval,

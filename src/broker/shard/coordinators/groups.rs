@@ -89,11 +89,8 @@ impl Feature for GroupCoordinators {
         self.hosts.remove(core, partition);
     }
 
-    /// A JoinGroup could otherwise wait for minutes.
     fn redirect_clients(&self, core: &Core) {
-        for host in self.hosts.all() {
-            host.reject_callers(core, |_| core.redirects_clients(&host.replica.partition()));
-        }
+        self.hosts.redirect_clients(core);
     }
 
     fn set_gauges(&self, core: &Core) {

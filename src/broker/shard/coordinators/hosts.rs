@@ -57,6 +57,13 @@ impl<M: StateMachine> Hosts<M> {
         }
     }
 
+    /// Ends the waiting requests of an isolated node. A JoinGroup could otherwise wait for minutes.
+    pub(in crate::shard) fn redirect_clients(&self, core: &Core) {
+        for host in self.all() {
+            host.reject_callers(core, |_| core.redirects_clients(&host.replica.partition()));
+        }
+    }
+
     /// Stops the coordinators' timers and appends. They stay listed, so that none loads again.
     pub(in crate::shard) fn stop(&self, core: &Core) {
         self.all().iter().for_each(|host| host.unload(core));

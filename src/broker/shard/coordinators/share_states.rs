@@ -67,6 +67,10 @@ impl Feature for ShareStates {
         self.hosts.remove(core, partition);
     }
 
+    fn redirect_clients(&self, core: &Core) {
+        self.hosts.redirect_clients(core);
+    }
+
     fn stop(&self, core: &Core) {
         self.hosts.stop(core);
         self.calls.stop();

@@ -92,6 +92,10 @@ impl Feature for Transactions {
         self.hosts.remove(core, partition);
     }
 
+    fn redirect_clients(&self, core: &Core) {
+        self.hosts.redirect_clients(core);
+    }
+
     fn set_gauges(&self, core: &Core) {
         let (mut memory_size, mut id_count) = (0, 0);
         for host in self.hosts.all() {
