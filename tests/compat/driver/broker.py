@@ -13,11 +13,11 @@ import tempfile
 from pathlib import Path
 
 from driver import wire
+from driver.node_process import NodeProcess, wait_until_ready
 
 ROOT = Path(__file__).resolve().parents[3]
 START_TIMEOUT_S = 60
 STOP_TIMEOUT_S = 60
-LOG_LINE_COUNT = 30
 # Below the kernel's ephemeral range.
 PORTS = range(10_000, 19_000)
 RETURNED_PORTS = set()
@@ -44,77 +44,44 @@ def free_port():
     raise RuntimeError("no unused port on 127.0.0.1")
 
 
-class Ringlog:
+class Ringlog(NodeProcess):
     """One broker process on a directory that survives the process."""
 
     def __init__(self, binary=None, directory=None, overrides=(), launcher=()):
         self.overrides = overrides
-        self.launcher = launcher
         self.binary = binary or build()
         self.directory = Path(directory or tempfile.mkdtemp(prefix="ringlog-compat-"))
         self.address = f"127.0.0.1:{free_port()}"
-        self.process = None
-
-    @property
-    def log(self):
-        return self.directory / "broker.out"
+        super().__init__(
+            [self.binary], self.directory / "server.properties", self.directory / "broker.out",
+            launcher, probe=lambda: wire.answers(self.address), timeout_s=START_TIMEOUT_S,
+        )
 
     def name(self):
         done = subprocess.run([self.binary, "--version"], capture_output=True, text=True)
         return done.stdout.strip() or "ringlog"
 
     def start(self):
-        command = [
-            *self.launcher, str(self.binary), "start",
-            "-o", f"listeners=PLAINTEXT://{self.address}",
-            "-o", f"log.dirs={self.directory / 'data'}",
-            *(word for each in self.overrides for word in ("-o", each)),
-        ]
-        with open(self.log, "ab") as output:
-            self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT
-            )
-        alive = lambda: self.process.poll() is None
-        if not wire.wait_until_answers(self.address, START_TIMEOUT_S, alive):
-            self.kill()
-            raise RuntimeError(f"the broker did not start:\n{self.tail()}")
-
-    def tail(self):
-        lines = self.log.read_text(errors="replace").splitlines()
-        return "\n".join(lines[-LOG_LINE_COUNT:])
-
-    def kill(self):
-        """SIGKILL, as a crash. The directory stays."""
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
+        self.program = [self.binary]
+        own = {"listeners": f"PLAINTEXT://{self.address}", "log.dirs": self.directory / "data"}
+        self.launch_with(own, self.overrides)
+        wait_until_ready(self)
 
     def signal(self, number):
         self.process.send_signal(number)
 
-    def check_alive(self):
-        if self.process.poll() is not None:
-            raise RuntimeError(f"the broker ended with {self.process.returncode}:\n{self.tail()}")
-
     def abandon(self):
         """Ends it, in whatever state it is; the directory stays."""
-        if self.process and self.process.poll() is None:
-            self.kill()
+        self.kill()
 
     def stop(self):
         """A clean stop; the directory goes."""
         self.end()
         shutil.rmtree(self.directory)
 
-    def end(self, expected_code=0):
+    def end(self):
         """A clean stop, by pid; the directory stays. Another exit code is an error."""
-        self.process.send_signal(signal.SIGTERM)
-        try:
-            code = self.process.wait(STOP_TIMEOUT_S)
-        except subprocess.TimeoutExpired:
-            self.kill()
-            raise RuntimeError(f"no clean stop in {STOP_TIMEOUT_S} s:\n{self.tail()}")
-        if code != expected_code:
-            raise RuntimeError(f"the broker ended with {code}:\n{self.tail()}")
+        self.terminate(STOP_TIMEOUT_S)
 
 
 class Running:

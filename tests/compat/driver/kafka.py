@@ -1,14 +1,13 @@
 """Real Kafka, a single node in KRaft mode, from the artifacts that tests/compat/install has fetched."""
 
 import shutil
-import signal
-import subprocess
 import tempfile
 from pathlib import Path
 
 from driver import wire
 from driver.broker import free_port
 from driver.clients import TOOLS
+from driver.node_process import NodeProcess, wait_until_ready
 
 VERSION = "4.4.0"
 START_TIMEOUT_S = 120
@@ -18,14 +17,14 @@ CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 SHARE_GROUPS = ("--feature", "share.version=2")
 
 
-def java(main, *arguments, jars=TOOLS / "kafka"):
+def java(*arguments, jars=TOOLS / "kafka"):
     return [
         "java", "-Xmx512M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
-        "-cp", f"{jars}/*", main, *arguments,
+        "-cp", f"{jars}/*", *arguments,
     ]
 
 
-class Kafka:
+class Kafka(NodeProcess):
     """Brokers that come one after the other, each on a log directory that survives it."""
 
     def __init__(self, overrides=(), has_static_voters=False, format_options=()):
@@ -35,13 +34,12 @@ class Kafka:
         self.has_static_voters = has_static_voters
         self.address = f"127.0.0.1:{free_port()}"
         self.controller = f"127.0.0.1:{free_port()}"
-        self.process = None
+        super().__init__(
+            java(), self.directory / "server.properties", self.directory / "kafka.out",
+            probe=lambda: wire.answers(self.address), timeout_s=START_TIMEOUT_S,
+        )
 
-    @property
-    def log(self):
-        return self.directory / "kafka.out"
-
-    def properties(self, data):
+    def configure(self, data):
         voters = {"controller.quorum.bootstrap.servers": self.controller}
         if self.has_static_voters:
             voters = {"controller.quorum.voters": f"1@{self.controller}"}
@@ -57,42 +55,21 @@ class Kafka:
             "transaction.state.log.replication.factor": 1,
             "transaction.state.log.min.isr": 1,
         }
-        path = self.directory / "server.properties"
-        lines = [*(f"{key}={value}" for key, value in own.items()), *self.overrides]
-        path.write_text("\n".join(lines) + "\n")
-        return path
+        self.write_properties(own, self.overrides)
 
     def format(self, data):
         voters = () if self.has_static_voters else ("--standalone",)
-        command = java(
-            "kafka.tools.StorageTool", "format", *voters, *self.format_options, "-t", CLUSTER_ID,
-            "-c", str(self.properties(data)),
-        )
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+        self.configure(data)
+        self.format_storage(CLUSTER_ID, *voters, *self.format_options)
 
     def start(self, data):
-        command = java("kafka.Kafka", str(self.properties(data)))
-        with open(self.log, "ab") as output:
-            self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT
-            )
-        alive = lambda: self.process.poll() is None
-        if not wire.wait_until_answers(self.address, START_TIMEOUT_S, alive):
-            self.kill()
-            said = self.log.read_text(errors="replace")
-            raise RuntimeError(f"Kafka did not start:\n{said[-3000:]}")
+        self.configure(data)
+        self.launch()
+        wait_until_ready(self)
 
     def stop(self):
         """A clean stop; the directory stays."""
-        self.process.send_signal(signal.SIGTERM)
-        self.process.wait(STOP_TIMEOUT_S)
-        self.process = None
-
-    def kill(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
-            self.process = None
+        self.terminate(STOP_TIMEOUT_S)
 
     def remove(self):
         shutil.rmtree(self.directory)

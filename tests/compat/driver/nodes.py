@@ -4,7 +4,6 @@ import argparse
 import base64
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 import uuid
@@ -15,10 +14,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from driver import broker, kafka, process, wire
+from driver import broker, kafka, wire
 from driver.cluster import eventually
 from driver.groups import Partition, call, check_code
 from driver.network import Loopback
+from driver.node_process import Command, NodeProcess, wait_until_ready
 from driver.records import check, check_equal
 
 NODE_IDS = (1, 2, 3)
@@ -57,34 +57,20 @@ class PartitionState:
     isr: set[int]
 
 
-class Node:
-    """One node's files and its current process."""
+class Node(NodeProcess):
+    """A node with two log directories, and with addresses in `network`."""
 
-    def __init__(self, node_id: int, root: Path, network: Loopback) -> None:
+    def __init__(
+        self, node_id: int, root: Path, network: Loopback, program: Command = ("ringlog",)
+    ) -> None:
         self.id = node_id
         self.address, self.controller = network.attach(node_id)
-        self.prefix = network.prefix(node_id)
-        self.properties = root / f"node-{node_id}.properties"
-        self.log = root / f"node-{node_id}.log"
         self.log_dirs = [root / f"node-{node_id}" / name for name in ("a", "b")]
-        self.process: subprocess.Popen[bytes] | None = None
-
-    def launch(self, command: list[Any]) -> None:
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(
-                [*self.prefix, *command, self.properties],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-            )
-
-    def check_alive(self) -> None:
-        if self.process and self.process.poll() is not None:
-            raise RuntimeError(f"node {self.id} exited with {self.process.returncode}")
-
-    def kill(self) -> None:
-        if self.process:
-            self.process.kill()
-            self.process.wait()
-            self.process = None
+        super().__init__(
+            program, root / f"node-{node_id}.properties", root / f"node-{node_id}.log",
+            network.prefix(node_id), probe=lambda: wire.answers(self.address),
+            timeout_s=START_TIMEOUT_S,
+        )
 
     def partition_directory(self, partition: Partition) -> Path:
         name = "{}-{}".format(*partition)
@@ -140,51 +126,52 @@ class Nodes:
         else:
             voters = [f"{each.id}@{each.controller}" for each in self.all.values()]
             own |= {"controller.quorum.voters": ",".join(voters), "metrics.listener": ""}
-        merged = SETTINGS | own | settings | dict(each.split("=", 1) for each in self.overrides)
-        node.properties.write_text("".join(f"{key}={value}\n" for key, value in merged.items()))
+        overrides = dict(each.split("=", 1) for each in self.overrides)
+        node.write_properties(SETTINGS | own | settings | overrides)
+
+    def program(self, node_id: int) -> Command:
+        if self.is_kafka:
+            return kafka.java(*self.java_options)
+        return [self.earlier.get(node_id, self.binary)]
 
     def format(self, settings: dict[str, object]) -> None:
-        command = [self.earlier.get(NODE_IDS[0], self.binary), "format"]
+        options = []
         if self.is_kafka:
             voters = ",".join(
                 f"{node.id}@{node.controller}:"
                 + base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
                 for node in self.all.values()
             )
-            tool = kafka.java("kafka.tools.StorageTool")
-            command = [*tool, "format", "--initial-controllers", voters]
+            options = ["--initial-controllers", voters]
 
         def format_node(node: Node) -> None:
             self.configure(node, settings)
-            options = ["--cluster-id", kafka.CLUSTER_ID, "-c", node.properties]
-            process.run([*node.prefix, *command, *options, *self.format_options])
+            node.program = self.program(NODE_IDS[0])
+            node.format_storage(kafka.CLUSTER_ID, *options, *self.format_options)
 
         with ThreadPoolExecutor() as pool:
             list(pool.map(format_node, self.all.values()))
 
+    def launch(self, *node_ids: int) -> None:
+        """Starts the nodes without waiting."""
+        for node_id in node_ids:
+            self[node_id].program = self.program(node_id)
+            self[node_id].launch()
+
     def start(self, *node_ids: int) -> None:
         """Starts the nodes together and waits until each one lists itself as a broker."""
-        for node_id in node_ids:
-            command = [self.earlier.get(node_id, self.binary), "start", "-c"]
-            if self.is_kafka:
-                command = kafka.java(*self.java_options, "kafka.Kafka")
-            self[node_id].launch(command)
+        self.launch(*node_ids)
+        wait_until_ready(*(self[each] for each in node_ids))
 
         def are_listed() -> None:
-            self.check_alive()
             for node_id in node_ids:
-                check(wire.answers(self[node_id].address), f"node {node_id} does not respond")
                 check(node_id in self.brokers(node_id), f"node {node_id} is fenced")
 
         eventually(are_listed, START_TIMEOUT_S)
 
     def stop(self, node_id: int) -> None:
         """Stops a node with SIGTERM and checks its exit code."""
-        node = self[node_id]
-        node.process.terminate()
-        expected = 128 + signal.SIGTERM if self.is_kafka else 0
-        check_equal(node.process.wait(STOP_TIMEOUT_S), expected, f"exit code of node {node_id}")
-        node.process = None
+        self[node_id].terminate(STOP_TIMEOUT_S)
 
     def check_alive(self) -> None:
         for node in self.all.values():

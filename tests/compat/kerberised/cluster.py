@@ -2,13 +2,12 @@
 
 import base64
 import os
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from driver import kafka, process, wire
+from driver import kafka, wire
 from driver.broker import free_port
-from driver.records import check
+from driver.node_process import Command, NodeProcess, wait_until_ready
 from kerberised.kdc import REALM, Realm
 from secure import settings
 from secure.certificates import Authority
@@ -39,21 +38,20 @@ def keytab_entry(keytab: Path, principal: str) -> str:
     return f"{MODULE} required {options};"
 
 
-class Node:
-    def __init__(self, node_id: int, directory: Path) -> None:
+class Node(NodeProcess):
+    def __init__(self, node_id: int, directory: Path, program: Command) -> None:
         self.id = node_id
         self.directory = directory / f"node-{node_id}"
         self.directory.mkdir()
-        self.log = self.directory / "broker.log"
         self.ports = {name: free_port() for name in ("CLIENT", "SECURE", "CONTROLLER")}
         self.address = self.at("CLIENT")
-        self.process: subprocess.Popen[bytes] | None = None
+        super().__init__(
+            program, self.directory / "server.properties", self.directory / "broker.log",
+            probe=lambda: wire.answers(self.address), timeout_s=2 * kafka.START_TIMEOUT_S,
+        )
 
     def at(self, listener: str) -> str:
         return f"{HOST}:{self.ports[listener]}"
-
-    def is_alive(self) -> bool:
-        return self.process is not None and self.process.poll() is None
 
 
 class Cluster:
@@ -66,8 +64,6 @@ class Cluster:
         directory.mkdir()
         self.binary = binary
         self.id = base64.urlsafe_b64encode(directory.name.encode().ljust(16))[:22].decode()
-        self.nodes = [Node(node_id, directory) for node_id in range(1, count + 1)]
-        self.servers = ",".join(node.address for node in self.nodes)
         self.entry = keytab_entry(kdc.keytab(SERVICE), f"{SERVICE}@{REALM}")
         jaas = directory / "kafka_server_jaas.conf"
         jaas.write_text(
@@ -78,6 +74,9 @@ class Cluster:
             f"-Djava.security.auth.login.config={jaas}",
             f"-Djava.security.krb5.conf={kdc.configuration}",
         ]
+        program = [binary] if binary else kafka.java(*self.java_options)
+        self.nodes = [Node(node_id, directory, program) for node_id in range(1, count + 1)]
+        self.servers = ",".join(node.address for node in self.nodes)
         self.stores = store("keystore", authority.issue(directory.name, [HOST]).both)
         self.stores |= store("truststore", authority.certificate)
         self.overrides: Properties = {}
@@ -119,41 +118,24 @@ class Cluster:
         }
 
     def launch(self, node: Node) -> None:
-        path = settings.write(node.directory / "server.properties", self.properties(node))
-        tool, command = [self.binary], [self.binary, "start", "-c"]
-        if self.binary is None:
-            tool = kafka.java("kafka.tools.StorageTool")
-            command = kafka.java(*self.java_options, "kafka.Kafka")
-        if not (node.directory / "data").exists():
-            process.run([*tool, "format", "--cluster-id", self.id, "-c", path])
+        node.write_properties(self.properties(node))
         # A node finds krb5.conf only as Kafka's scripts name it.
-        environment = os.environ | {"KAFKA_OPTS": " ".join(self.java_options)}
-        del environment["KRB5_CONFIG"]
-        with node.log.open("ab") as log:
-            node.process = subprocess.Popen(
-                [*command, path], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
-            )
-
-    def wait_for(self, node: Node) -> None:
-        if not wire.wait_until_answers(node.address, 2 * kafka.START_TIMEOUT_S, node.is_alive):
-            tail = node.log.read_text(errors="replace")[-3000:]
-            raise RuntimeError(f"node {node.id} did not start:\n{tail}")
+        node.environment = os.environ | {"KAFKA_OPTS": " ".join(self.java_options)}
+        del node.environment["KRB5_CONFIG"]
+        if not (node.directory / "data").exists():
+            node.format_storage(self.id)
+        node.launch()
 
     def start(self) -> None:
         with ThreadPoolExecutor() as pool:
             list(pool.map(self.launch, self.nodes))
-        for node in self.nodes:
-            self.wait_for(node)
+        wait_until_ready(*self.nodes)
 
     def restart(self, node: Node) -> None:
-        node.process.terminate()
-        code = node.process.wait(2 * kafka.STOP_TIMEOUT_S)
-        check(self.binary is None or code == 0, f"node {node.id} exited with {code}")
+        node.terminate(2 * kafka.STOP_TIMEOUT_S)
         self.launch(node)
-        self.wait_for(node)
+        wait_until_ready(node)
 
     def close(self) -> None:
         for node in self.nodes:
-            if node.process:
-                node.process.kill()
-                node.process.wait()
+            node.kill()

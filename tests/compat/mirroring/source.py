@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from driver import kafka, process
+from driver import kafka
 from driver.broker import free_port
 from driver.clients import TOOLS
 from driver.cluster import eventually
@@ -39,7 +39,7 @@ class Source:
     def __init__(self, root: Path, version: str, count: int, is_secure: bool) -> None:
         self.root = root
         self.jars = TOOLS / ("kafka" if version == kafka.VERSION else f"kafka-{version}")
-        self.nodes = [Node(each + 1, root, Loopback()) for each in range(count)]
+        self.nodes = [Node(each + 1, root, Loopback(), self.java()) for each in range(count)]
         # KRaft has transactions only from Kafka 3.0.
         self.zookeeper = Node(0, root, Loopback()) if version.startswith("2.") else None
         self.bootstrap = ",".join(node.address for node in self.nodes)
@@ -77,12 +77,12 @@ class Source:
             own |= settings.store("keystore", self.authority.issue("kafka", ["127.0.0.1"]).both)
             own |= settings.sasl_listener("MIRROR", [settings.PLAIN], [USER])
             own |= settings.authorizer("ANONYMOUS")
-        settings.write(node.properties, own)
+        node.write_properties(own)
 
     def start(self) -> None:
         if self.zookeeper:
             host, port = self.zookeeper.address.split(":")
-            settings.write(self.zookeeper.properties, {
+            self.zookeeper.write_properties({
                 "dataDir": self.zookeeper.log_dirs[0], "clientPortAddress": host,
                 "clientPort": port, "admin.enableServer": "false", "tickTime": 1000,
             })
@@ -90,8 +90,7 @@ class Source:
         for node in self.nodes:
             self.configure(node)
             if not self.zookeeper:
-                tool = self.java("kafka.tools.StorageTool")
-                process.run([*tool, "format", "-t", CLUSTER_ID, "-c", node.properties])
+                node.format_storage(CLUSTER_ID)
         self.launch(*self.nodes)
         if self.authority:
             request = {"Creations": [acls.acl(USER, *each) for each in PERMISSIONS]}
@@ -100,7 +99,7 @@ class Source:
 
     def launch(self, *nodes: Node) -> None:
         for node in nodes:
-            node.launch(self.java("kafka.Kafka"))
+            node.launch()
         eventually(self.check_in_sync, START_TIMEOUT_S)
 
     def check_in_sync(self) -> None:

@@ -50,8 +50,7 @@ class Surprises:
 
     def stop_broker(self, index: int) -> Node:
         broker = self.source.nodes[index]
-        broker.process.terminate()
-        broker.process.wait(TIMEOUT_S)
+        broker.terminate(TIMEOUT_S)
         return broker
 
     def hold_the_high_watermark(self) -> None:

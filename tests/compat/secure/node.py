@@ -1,32 +1,32 @@
 """One secured broker, Ringlog or Kafka, from the same properties file."""
 
-import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from driver import kafka, process, wire
+from driver import kafka, wire
 from driver.broker import free_port
-from secure import settings
+from driver.node_process import NodeProcess, wait_until_ready
 from secure.settings import Properties
 from secure.tokens import Provider
 
 CONTROLLER = "CONTROLLER"
-LOG_SIZE_SHOWN = 3000
 
 
-class SecuredNode:
+class SecuredNode(NodeProcess):
     """Runs `binary`, or Kafka if it is None. `protocols` has the protocol of each listener; the
     first one is the inter-broker listener and must not use TLS."""
 
     def __init__(self, binary: Path | None, directory: Path, protocols: dict[str, str]) -> None:
-        self.binary = binary
         self.directory = directory
         self.protocols = protocols
         self.addresses = {name: f"127.0.0.1:{free_port()}" for name in protocols}
-        self.log = directory / "broker.log"
-        self.process: subprocess.Popen[bytes] | None = None
+        super().__init__(
+            [binary] if binary else kafka.java(),
+            directory / "server.properties", directory / "broker.log",
+            probe=lambda: wire.answers(next(iter(self.addresses.values()))),
+        )
 
-    def properties(self) -> Properties:
+    def defaults(self) -> Properties:
         properties = {
             "node.id": "1",
             "log.dirs": str(self.directory / "data"),
@@ -50,30 +50,11 @@ class SecuredNode:
 
     def start(self, own: Properties, provider: Provider, formatting: Sequence[str] = ()) -> None:
         """Without a controller listener, Ringlog starts as a single node and is not formatted."""
-        path = settings.write(self.directory / "server.properties", self.properties() | own)
-        tool, command = [self.binary], [self.binary, "start", "-c"]
-        if self.binary is None:
-            tool = kafka.java("kafka.tools.StorageTool")
+        self.write_properties(self.defaults() | own)
+        if self.is_kafka:
             formatting = [*formatting, *kafka.SHARE_GROUPS]
-            command = kafka.java(provider.java_option, "kafka.Kafka")
+            self.program = kafka.java(provider.java_option)
         if CONTROLLER in self.protocols:
-            options = ["--standalone", "--cluster-id", kafka.CLUSTER_ID, *formatting]
-            process.run([*tool, "format", *options, "-c", path])
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(
-                [*command, path], stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
-        address = next(iter(self.addresses.values()))
-        if not wire.wait_until_answers(address, kafka.START_TIMEOUT_S, self.is_alive):
-            raise RuntimeError(f"the broker did not start:\n{self.tail()}")
-
-    def is_alive(self) -> bool:
-        return self.process is not None and self.process.poll() is None
-
-    def tail(self) -> str:
-        return self.log.read_text(errors="replace")[-LOG_SIZE_SHOWN:]
-
-    def kill(self) -> None:
-        if self.process:
-            self.process.kill()
-            self.process.wait()
+            self.format_storage(kafka.CLUSTER_ID, "--standalone", *formatting)
+        self.launch()
+        wait_until_ready(self)

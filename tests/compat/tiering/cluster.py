@@ -7,7 +7,7 @@ import urllib.request
 from collections import Counter
 from typing import Any
 
-from driver import kafka, process
+from driver import kafka
 from driver.broker import free_port
 from driver.clients import HERE, TOOLS
 from driver.cluster import eventually
@@ -85,7 +85,7 @@ class TieredNodes(Nodes):
         for node in map(self.all.get, node_ids):
             for directory in node.log_dirs:
                 shutil.rmtree(directory)
-            process.run([self.binary, "format", "--cluster-id", cluster_id, "-c", node.properties])
+            node.format_storage(cluster_id)
         self.start(*node_ids)
 
     def leader(self, partition: Partition) -> int:

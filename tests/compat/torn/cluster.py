@@ -47,7 +47,7 @@ class VolatileNodes(Nodes):
             "node.id": node.id, "listeners": f"PLAINTEXT://{node.address}",
             "log.dirs": node.log_dirs[0], "metrics.listener": "",
         } | dict(each.split("=", 1) for each in self.overrides)
-        node.properties.write_text("".join(f"{key}={value}\n" for key, value in merged.items()))
+        node.write_properties(merged)
 
     def logged(self, pattern: str) -> list[str]:
         """Returns the matching lines of all nodes' output."""

@@ -148,8 +148,7 @@ class Rounds:
         self.restore_power(node_ids)
 
     def cut_during_startup(self, node_ids: list[int]) -> None:
-        for node_id in node_ids:
-            self.nodes[node_id].launch([self.nodes.binary, "start", "-c"])
+        self.nodes.launch(*node_ids)
         self.cut_power(node_ids, flush_count=self.rng.randint(1, STARTUP_FLUSH_COUNT))
         self.restore_power(node_ids)
 
@@ -188,7 +187,7 @@ class Rounds:
         self.nodes.start(*others)
         self.find_ends()
         truncation_count = len(self.nodes.logged(TRUNCATION))
-        self.nodes[survivor].launch([self.nodes.binary, "start", "-c"])
+        self.nodes.launch(survivor)
         deadline = time.monotonic() + TIMEOUT_S
         while len(self.nodes.logged(TRUNCATION)) == truncation_count:
             check(time.monotonic() < deadline, f"node {survivor} did not truncate its logs")

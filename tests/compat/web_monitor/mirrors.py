@@ -3,9 +3,8 @@
 from playwright.sync_api import expect
 
 from driver import process
-from driver.cluster import eventually
-from driver.groups import call
 from driver.network import Loopback
+from driver.node_process import wait_until_ready
 from driver.nodes import Node
 from web_monitor.browser import CLUSTER
 from web_monitor.journey import Journey
@@ -18,18 +17,18 @@ def watch_a_mirror(journey: Journey) -> None:
     nodes, admin = journey.nodes, journey.admin
     if nodes.is_kafka:
         return
-    source = Node(9, nodes.directory, Loopback())
-    source.properties.write_text(
-        f"listeners=PLAINTEXT://{source.address}\nlog.dirs={source.log_dirs[0]}\n"
-        "metrics.listener=\nshards=1\n"
-    )
+    source = Node(9, nodes.directory, Loopback(), [nodes.binary])
+    source.write_properties({
+        "listeners": f"PLAINTEXT://{source.address}", "log.dirs": source.log_dirs[0],
+        "metrics.listener": "", "shards": 1,
+    })
 
     def ringlog(command: str, address: str = nodes.bootstrap) -> None:
         process.run([nodes.binary, *command.split(), "-b", address])
 
-    source.launch([nodes.binary, "start", "-c"])
+    source.launch()
     try:
-        eventually(lambda: call(source.address, "Metadata", 8, {"Topics": None}))
+        wait_until_ready(source)
         ringlog(f"topic create {TOPIC}", source.address)
         ringlog(f"mirror create old --from {source.address} --topics {TOPIC}")
         admin.open(f"{CLUSTER}/brokers/mirrors")

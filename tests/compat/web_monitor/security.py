@@ -101,8 +101,7 @@ def restart_secured(nodes: Nodes, certificate: Path) -> str:
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:ANONYMOUS",
         }
-        with node.properties.open("a") as file:
-            file.writelines(f"{key}={value}\n" for key, value in settings.items())
+        node.write_properties(node.properties.read_text().splitlines(), settings)
     launch(nodes)
     return ",".join(addresses)
 

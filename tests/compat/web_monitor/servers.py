@@ -23,12 +23,10 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any, TypeVar
 
-from driver import wire
 from driver.broker import free_port
-from driver.kafka import java
 from driver.network import Loopback
-from driver.nodes import START_TIMEOUT_S, Nodes
-from driver.records import check
+from driver.node_process import wait_until_ready
+from driver.nodes import Nodes
 
 T = TypeVar("T")
 TIMEOUT_S = 60
@@ -46,10 +44,8 @@ def wait_for(what: str, probe: Callable[[], T], timeout_s: float = TIMEOUT_S) ->
 
 
 def launch(nodes: Nodes) -> None:
-    for node in nodes.all.values():
-        node.launch(java("kafka.Kafka") if nodes.is_kafka else [nodes.binary, "start", "-c"])
-    for node in nodes.all.values():
-        check(wire.wait_until_answers(node.address, START_TIMEOUT_S), "a node did not start")
+    nodes.launch(*nodes.all)
+    wait_until_ready(*nodes.all.values())
 
 
 @contextmanager

@@ -12,6 +12,7 @@ import urllib.request
 from pathlib import Path
 
 from driver.groups import call
+from driver.node_process import NodeProcess, is_ready_at, wait_until_ready
 
 NODE_IDS = (1, 2, 3)
 DEADLINE_S = 60
@@ -77,7 +78,7 @@ class Scope(contextlib.ExitStack):
         self.callback(run, "umount", "--lazy", target)
 
 
-class Node:
+class Node(NodeProcess):
     def __init__(self, rig, node_id, settings):
         self.id = node_id
         self.address, self.controller, self.metrics, self.internal = (
@@ -88,8 +89,12 @@ class Node:
         self.log_dir = self.disk / "data"
         self.mount_disk(rig)
         voters = ",".join(f"{it}@127.0.0.1:{30001 + 10 * it}" for it in NODE_IDS)
-        config = rig.directory / f"{node_id}.properties"
-        config.write_text("\n".join([
+        super().__init__(
+            [rig.ringlog], rig.directory / f"{node_id}.properties",
+            rig.output / f"node-{node_id}.log",
+            probe=lambda: is_ready_at(self.metrics), timeout_s=DEADLINE_S,
+        )
+        self.write_properties([
             f"node.id={node_id}", "process.roles=broker,controller",
             f"listeners=A://{self.address},B://{self.internal},C://{self.controller}",
             "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT",
@@ -97,9 +102,12 @@ class Node:
             f"controller.quorum.voters={voters}", f"log.dirs={self.log_dir}",
             f"metrics.listener={self.metrics}", "shards=2", "shard.cpus=none",
             "memory.total.bytes=268435456", "shard.journal.bytes=4194304", *settings,
-        ]))
-        run(rig.ringlog, "format", "-c", config, "-t", "MkU3OEVBNTcwNTJENDM2Qg")
-        self.process = rig.start(rig.ringlog, "start", "-c", config, **rig.log(f"node-{node_id}"))
+        ])
+        self.format_storage("MkU3OEVBNTcwNTJENDM2Qg")
+        self.log.unlink(missing_ok=True)
+        self.launch()
+        rig.callback(self.kill)
+        rig.pids.append(self.process.pid)
 
     def mount_disk(self, rig):
         fuse = rig.directory / f"fuse-{self.id}"
@@ -127,8 +135,7 @@ class Rig(Scope):
         # The host's disk would add delays of its own.
         self.mount(self.directory, "-t", "tmpfs", "images")
         self.nodes = {it: Node(self, it, settings) for it in NODE_IDS}
-        for node in self.nodes.values():
-            wait_for(f"node {node.id}", lambda node=node: get(node.metrics, "/readyz"))
+        wait_until_ready(*self.nodes.values())
         self.address = self.nodes[1].address
         self.start(
             programs / "ringlog-monitor", "-b", self.address, "--listen", MONITOR, "--interval", 2,
