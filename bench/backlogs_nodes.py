@@ -7,14 +7,7 @@ import urllib.request
 from collections.abc import Sequence
 from pathlib import Path
 
-from disks_processes import (
-    CLUSTER_ID,
-    RINGLOG_PORT,
-    Process,
-    RunError,
-    Site,
-    await_line,
-)
+from disks_processes import CLUSTER_ID, RINGLOG_PORT, Broker, Process, RunError, Site
 from emulated_disk import Disk
 from emulated_link import FAR_ADDRESS
 
@@ -24,12 +17,11 @@ CONTROLLER = f"127.0.0.1:{RINGLOG_PORT + 9}"
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-class Node:
+class Node(Broker):
     """A Ringlog broker with default settings, which can be restarted. Node 1 leads a cluster."""
 
-    process: Process
-
     def __init__(self, site: Site, number: int, disk: Disk, settings: Sequence[str]) -> None:
+        super().__init__(site, f"node-{number}", site.programs / "ringlog")
         self.site, self.number, self.disk = site, number, disk
         port = RINGLOG_PORT + 10 * number
         self.address, self.metrics_address = f"127.0.0.1:{port}", f"127.0.0.1:{port + 1}"
@@ -71,28 +63,23 @@ class Node:
             f"process.roles={'broker,controller' if self.number == 1 else 'broker'}",
             f"inter.broker.listener.name={'FAR' if is_far_away else 'PLAINTEXT'}",
         ]
-        self.run("format", f"--cluster-id={CLUSTER_ID}", "-c", str(self.file()))
+        self.configure()
+        self.format_storage(CLUSTER_ID)
 
-    def file(self) -> Path:
+    def configure(self) -> None:
         lines = [f"listeners={','.join(self.listeners)}", *self.settings]
-        lines.append(f"advertised.listeners={','.join(self.advertised)}")
-        return self.site.properties(f"node-{self.number}", lines)
+        self.write_properties(lines, [f"advertised.listeners={','.join(self.advertised)}"])
 
     def run(self, *arguments: str) -> str:
-        return self.site.spawn("command", self.site.programs / "ringlog", *arguments).finish()
+        return self.site.spawn("command", *self.program, *arguments).finish()
 
     def start(self) -> None:
-        program = self.site.programs / "ringlog"
-        self.process = self.site.spawn(f"node-{self.number}", program, "start", "-c", self.file())
-        await_line(self.process, " listens on ")
-
-    def stop(self) -> None:
-        self.process.child.terminate()
-        self.process.finish()
+        self.configure()
+        super().start()
 
     def restart_cold(self) -> None:
         """Empties the tail cache, and drops the node's files from the page cache."""
-        self.stop()
+        self.terminate()
         drop_pages(self.disk)
         self.start()
 
@@ -109,7 +96,7 @@ class Node:
         """Returns the bytes per second at which its logs grow from 20 to 90 % of `size`."""
 
         def reach(goal: float) -> tuple[float, float]:
-            self.process.wait_for("copy", lambda: self.metric("log_size_bytes") >= goal)
+            self.wait_until("copy", lambda: self.metric("log_size_bytes") >= goal)
             return time.monotonic(), self.metric("log_size_bytes")
 
         (began, first), (ended, last) = reach(0.2 * size), reach(0.9 * size)
@@ -144,11 +131,6 @@ def drop_pages(disk: Disk) -> None:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def cpu_seconds(process: Process) -> float:
-    fields = Path(f"/proc/{process.child.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-def anonymous_size(process: Process) -> int:
-    status = Path(f"/proc/{process.child.pid}/status").read_text()
+def anonymous_size(node: Node) -> int:
+    status = Path(f"/proc/{node.child.pid}/status").read_text()
     return int(re.findall(r"RssAnon:\s+(\d+)", status)[0]) << 10

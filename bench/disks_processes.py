@@ -18,12 +18,16 @@ from typing import Any
 from disks_clock import Clock
 from emulated_disk import Disk, Limits
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from tests.compat.driver.node_process import NodeError, NodeProcess, wait_until_ready  # noqa: E402
+
 TIMEOUT_S = 120
 POLL_INTERVAL_S = 0.05
 RAISED_NICE = -15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 # From linux/sched.h and linux/prctl.h.
 CLONE_NEWNS, CLONE_NEWNET, PR_SET_PDEATHSIG = 0x20000, 0x40000000, 1
+ENDS_WITH_PARENT = ("setpriv", "--pdeathsig=KILL")
 
 CLUSTER_ID = "ZW11bGF0ZWQtZGlza3MtMQ"
 RINGLOG_PORT, KAFKA_PORT = 19500, 19600
@@ -41,10 +45,8 @@ KAFKA_SETTINGS = [
 ]
 
 stop_signals: list[int] = []
-
-
-class RunError(Exception):
-    """A run has no result."""
+# A run has no result.
+RunError = NodeError
 
 
 def isolate(scratch: Path) -> None:
@@ -96,7 +98,7 @@ class Process:
         self.stdout, self.stderr = stem.with_suffix(".out"), stem.with_suffix(".err")
         with self.stdout.open("w") as stdout, self.stderr.open("w") as stderr:
             self.child = subprocess.Popen(
-                ["setpriv", "--pdeathsig=KILL", *command],
+                [*ENDS_WITH_PARENT, *command],
                 stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr,
             )
         stack.enter_context(self.child)
@@ -105,26 +107,17 @@ class Process:
     def has_ended(self) -> bool:
         return self.child.poll() is not None
 
-    def cpu_s(self) -> float:
-        """Returns the CPU time of all threads so far, including the kernel's io_uring workers."""
-        fields = Path(f"/proc/{self.child.pid}/stat").read_text().rpartition(")")[2].split()
-        user_ticks, system_ticks = map(int, fields[11:13])
-        return (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK")
-
     def log(self) -> str:
         return self.stdout.read_text() + self.stderr.read_text()
 
     def error(self, problem: str) -> RunError:
         return RunError(f"{self.name} {problem}\n{self.log()[-2000:]}".strip())
 
-    def check_running(self) -> None:
-        if self.has_ended():
-            raise self.error(f"ended with status {self.child.returncode}")
-
     def wait_for(self, what: str, holds: Callable[[], bool]) -> None:
         deadline = time.monotonic() + TIMEOUT_S
         while not holds():
-            self.check_running()
+            if self.has_ended():
+                raise self.error(f"ended with status {self.child.returncode}")
             if time.monotonic() > deadline:
                 raise self.error(f"did not {what} within {TIMEOUT_S} s")
             pause()
@@ -141,10 +134,31 @@ class Process:
         return self.stdout.read_text()
 
 
+class Broker(NodeProcess):
+    """A node that runs on its site's clock, and is killed when the site closes."""
+
+    def __init__(self, site: "Site", name: str, *program: str | Path) -> None:
+        super().__init__(
+            program, site.root / f"{name}.properties", site.root / f"{name}.log",
+            [*ENDS_WITH_PARENT, *site.clock.launcher()], timeout_s=TIMEOUT_S, pause=pause,
+        )
+        site.stack.callback(self.kill)
+
+    def start(self) -> None:
+        self.launch()
+        wait_until_ready(self)
+
+    def cpu_s(self) -> float:
+        """Returns the CPU time of all threads so far, including the kernel's io_uring workers."""
+        fields = Path(f"/proc/{self.child.pid}/stat").read_text().rpartition(")")[2].split()
+        user_ticks, system_ticks = map(int, fields[11:13])
+        return (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK")
+
+
 @dataclass(frozen=True)
 class Cluster:
     address: str
-    brokers: Sequence[Process]
+    brokers: Sequence[Broker]
     data_disks: Sequence[Disk]
     journal_disks: Sequence[Disk] = ()
 
@@ -199,11 +213,6 @@ class Site:
     def spawn(self, name: str, *command: str | Path) -> Process:
         return Process(self.root / name, [*self.clock.launcher(), *command], self.stack)
 
-    def properties(self, name: str, lines: Sequence[str]) -> Path:
-        file = self.root / f"{name}.properties"
-        file.write_text("\n".join(lines))
-        return file
-
     def start_ringlog(
         self, data_disks: Sequence[Disk], journal_disks: Sequence[Disk], settings: Sequence[str],
         program: Path | None = None,
@@ -224,36 +233,37 @@ class Site:
                 journals = journal_disks[node - 1].directory / "journals"
                 journals.mkdir()
                 lines += [f"shard.journal.dir={journals}"]
-            file = self.properties(f"ringlog-{node}", [listeners, *lines, *settings])
+            broker = Broker(self, f"ringlog-{node}", ringlog)
+            broker.write_properties([listeners, *lines, *settings])
             if len(nodes) > 1:
-                options = [f"--cluster-id={CLUSTER_ID}", "-c", str(file)]
-                self.spawn("format", ringlog, "format", *options).finish()
-            brokers.append(self.spawn(f"ringlog-{node}", ringlog, "start", "-c", file))
+                broker.format_storage(CLUSTER_ID)
+            broker.launch()
+            brokers.append(broker)
+        wait_until_ready(*brokers)
         for broker in brokers:
-            await_line(broker, " listens on ")
             if not self.clock.is_used_by(broker.child.pid):
                 raise RunError(f"{ringlog} ignores LD_PRELOAD; slow time needs a dynamic build")
         return Cluster(f"127.0.0.1:{RINGLOG_PORT + 1}", brokers, data_disks, journal_disks)
 
     def start_kafka(self, jars: Path, disks: Sequence[Disk]) -> Cluster:
         """Starts one node for each disk."""
-        java, brokers = [*JAVA, "-cp", f"{jars}/*"], []
+        brokers = []
         nodes = range(1, len(disks) + 1)
         voters = ",".join(f"{it}@127.0.0.1:{KAFKA_PORT + 10 + it}" for it in nodes)
         for node, disk in zip(nodes, disks, strict=True):
             disk.limit_dirty_pages(KAFKA_DIRTY_SIZE_MAX)
             listeners = f"listeners=PLAINTEXT://127.0.0.1:{KAFKA_PORT + node}"
             listeners += f",CONTROLLER://127.0.0.1:{KAFKA_PORT + 10 + node}"
-            file = self.properties(f"kafka-{node}", [
+            broker = Broker(self, f"kafka-{node}", *JAVA, "-cp", f"{jars}/*")
+            broker.write_properties([
                 f"node.id={node}", "process.roles=broker,controller", listeners,
                 f"log.dirs={disk.directory}/data", "controller.listener.names=CONTROLLER",
                 f"controller.quorum.voters={voters}", *KAFKA_SETTINGS,
             ])
-            options = [f"--cluster-id={CLUSTER_ID}", "-c", str(file)]
-            self.spawn("format", *java, "kafka.tools.StorageTool", "format", *options).finish()
-            brokers.append(self.spawn(f"kafka-{node}", *java, "kafka.Kafka", file))
-        for broker in brokers:
-            await_line(broker, "Kafka Server started")
+            broker.format_storage(CLUSTER_ID)
+            broker.launch()
+            brokers.append(broker)
+        wait_until_ready(*brokers)
         return Cluster(f"127.0.0.1:{KAFKA_PORT + 1}", brokers, disks)
 
     def delete_topics(self, cluster: Cluster) -> None:
@@ -264,11 +274,7 @@ class Site:
         if names:
             self.spawn("delete", *topic, "delete", *names).finish()
         directories = [it.directory / "data" for it in cluster.data_disks]
-        cluster.brokers[0].wait_for(
+        cluster.brokers[0].wait_until(
             "delete", lambda: not any(any(it.glob("ringlog-bench*")) for it in directories)
         )
         subprocess.check_call(["sync", "--file-system", *directories])
-
-
-def await_line(broker: Process, text: str) -> None:
-    broker.wait_for("start", lambda: text in broker.log())

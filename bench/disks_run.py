@@ -172,7 +172,7 @@ class Run:
         while not all(it.process.has_ended() for it in producers):
             pause()
             for broker in cluster.brokers:
-                broker.check_running()
+                broker.check_alive()
             meter.sample()
             elapsed_s = self.clock.now() - started
             if not self.changed and elapsed_s > self.change_after_s:

@@ -91,7 +91,7 @@ def send(broker: Broker, frame: bytes, seconds: float, rate: float) -> list[floa
 def idle(args: argparse.Namespace, shards: int) -> str:
     with started(args, large_host(shards), log_dirs=8) as brokers:
         wakeups = idle_rates(brokers)["shard_wakeups"]
-        threads = len(list(Path(f"/proc/{brokers[0].process.pid}/task").iterdir()))
+        threads = len(list(Path(f"/proc/{brokers[0].child.pid}/task").iterdir()))
     return f"{wakeups:.0f} wake-ups/s and {threads} threads with 8 log directories"
 
 
@@ -116,7 +116,7 @@ def keyed(args: argparse.Namespace, shards: int, nodes: int = 1) -> str:
 def cpu(args: argparse.Namespace, shards: int) -> str:
     def ms_per_mb(ringlog: str, count: int) -> float:
         with started(argparse.Namespace(ringlog=ringlog, dir=args.dir), large_host(count)) as [it]:
-            target = ["-b", it.address, f"--broker-pid={it.process.pid}", "--no-profile"]
+            target = ["-b", it.address, f"--broker-pid={it.child.pid}", "--no-profile"]
             timing = [f"--seconds={args.seconds}", f"--warmup-seconds={args.warmup_seconds}"]
             report = json.loads(run(args.bench, "e2e", *target, *timing, *KEYED_LOAD.split()))
         for reason in report["invalid"]:

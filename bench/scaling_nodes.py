@@ -12,8 +12,10 @@ import urllib.request
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from tests.compat.driver import node_process  # noqa: E402
 
 WAIT_SECONDS_MAX = 300
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
@@ -22,12 +24,14 @@ TOPIC = "scaling"
 TOPICS = struct.pack(">ih", 1, len(TOPIC)) + TOPIC.encode()
 
 
-@dataclass
-class Broker:
-    process: subprocess.Popen[bytes]
-    address: str
-    metrics: str
-    log: Path
+class Broker(node_process.NodeProcess):
+    def __init__(self, ringlog: str, stem: Path, address: str, metrics: str) -> None:
+        self.address, self.metrics = address, metrics
+        super().__init__(
+            [ringlog], stem.with_suffix(".properties"), stem.with_suffix(".log"),
+            probe=lambda: node_process.is_ready_at(metrics), timeout_s=WAIT_SECONDS_MAX,
+            pause=lambda: time.sleep(0.1),
+        )
 
     def totals(self) -> Counter[str]:
         """Returns each metric's sum over its labels, in thousandths."""
@@ -40,22 +44,12 @@ class Broker:
         return totals
 
     def resident_mb(self) -> float:
-        pages = int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1])
+        pages = int(Path(f"/proc/{self.child.pid}/statm").read_text().split()[1])
         return pages * resource.getpagesize() / 1e6
 
     def connect(self) -> socket.socket:
         host, port = self.address.split(":")
         return socket.create_connection((host, int(port)), WAIT_SECONDS_MAX)
-
-    def wait_until_ready(self) -> None:
-        deadline = time.monotonic() + WAIT_SECONDS_MAX
-        while self.process.poll() is None and time.monotonic() < deadline:
-            try:
-                urllib.request.urlopen(f"http://{self.metrics}/readyz", timeout=5).close()
-                return
-            except OSError:
-                time.sleep(0.1)
-        sys.exit(f"the broker did not start:\n{self.log.read_text()[-4000:]}")
 
 
 def free_addresses(count: int) -> list[str]:
@@ -81,18 +75,17 @@ def started(
                 own[-1] += f",CONTROLLER://{controller}"
                 own += [f"node.id={node + 1}", f"controller.quorum.voters={voters}"]
                 own += ["process.roles=broker,controller", "controller.listener.names=CONTROLLER"]
-            config, log = Path(directory, f"{node}.properties"), Path(directory, f"{node}.log")
-            config.write_text("\n".join(own))
+            broker = Broker(args.ringlog, Path(directory, str(node)), address, metrics)
+            broker.write_properties(own)
             if nodes > 1:
-                run(args.ringlog, "format", "--cluster-id", CLUSTER_ID, "-c", str(config))
-            with log.open("wb") as output:
-                command = [args.ringlog, "start", "-c", str(config)]
-                process = subprocess.Popen(command, stdout=output, stderr=output)
-            stack.callback(process.wait)
-            stack.callback(process.kill)
-            brokers.append(Broker(process, address, metrics, log))
-        for broker in brokers:
-            broker.wait_until_ready()
+                broker.format_storage(CLUSTER_ID)
+            broker.launch()
+            stack.callback(broker.kill)
+            brokers.append(broker)
+        try:
+            node_process.wait_until_ready(*brokers)
+        except node_process.NodeError as error:
+            sys.exit(str(error))
         yield brokers
 
 
