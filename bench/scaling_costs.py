@@ -57,9 +57,9 @@ def rates(brokers: list[Broker], work: Callable[[], object]) -> dict[str, float]
     return result | {"disk_flushes": used["disk_flushes_total"] / 1000 / seconds}
 
 
-def idle_rates(brokers: list[Broker]) -> dict[str, float]:
-    time.sleep(REST_SECONDS)
-    return rates(brokers, lambda: time.sleep(IDLE_SECONDS))
+def idle_rates(args: argparse.Namespace, brokers: list[Broker]) -> dict[str, float]:
+    time.sleep(0 if args.tiny else REST_SECONDS)
+    return rates(brokers, lambda: time.sleep(1 if args.tiny else IDLE_SECONDS))
 
 
 def create_topic(args: argparse.Namespace, brokers: list[Broker], count: int) -> list[int]:
@@ -90,14 +90,14 @@ def send(broker: Broker, frame: bytes, seconds: float, rate: float) -> list[floa
 
 def idle(args: argparse.Namespace, shards: int) -> str:
     with started(args, large_host(shards), log_dirs=8) as brokers:
-        wakeups = idle_rates(brokers)["shard_wakeups"]
+        wakeups = idle_rates(args, brokers)["shard_wakeups"]
         threads = len(list(Path(f"/proc/{brokers[0].child.pid}/task").iterdir()))
     return f"{wakeups:.0f} wake-ups/s and {threads} threads with 8 log directories"
 
 
 def keyed(args: argparse.Namespace, shards: int, nodes: int = 1) -> str:
     with started(args, large_host(shards), nodes) as brokers:
-        rest = idle_rates(brokers)
+        rest = idle_rates(args, brokers)
         frame = produce_request(create_topic(args, brokers, BATCH_COUNT), 200)
         send(brokers[0], frame, args.warmup_seconds, REQUESTS_PER_SECOND)
         times: list[float] = []
