@@ -2,8 +2,8 @@
 
 import os
 import re
+import sys
 import time
-import urllib.request
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -11,10 +11,12 @@ from disks_processes import CLUSTER_ID, RINGLOG_PORT, Broker, Process, RunError,
 from emulated_disk import Disk
 from emulated_link import FAR_ADDRESS
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from tests.compat.driver.node_process import HTTP, wait_until_ready  # noqa: E402
+
 TOPIC = "backlog"
 RECORD_SIZE = 1024
 CONTROLLER = f"127.0.0.1:{RINGLOG_PORT + 9}"
-HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 class Node(Broker):
@@ -22,6 +24,7 @@ class Node(Broker):
 
     def __init__(self, site: Site, number: int, disk: Disk, settings: Sequence[str]) -> None:
         super().__init__(site, f"node-{number}", site.programs / "ringlog")
+        site.stack.callback(self.kill)
         self.site, self.number, self.disk = site, number, disk
         port = RINGLOG_PORT + 10 * number
         self.address, self.metrics_address = f"127.0.0.1:{port}", f"127.0.0.1:{port + 1}"
@@ -75,7 +78,8 @@ class Node(Broker):
 
     def start(self) -> None:
         self.configure()
-        super().start()
+        self.launch()
+        wait_until_ready(self)
 
     def restart_cold(self) -> None:
         """Empties the tail cache, and drops the node's files from the page cache."""

@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -113,15 +113,6 @@ class Process:
     def error(self, problem: str) -> RunError:
         return RunError(f"{self.name} {problem}\n{self.log()[-2000:]}".strip())
 
-    def wait_for(self, what: str, holds: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + TIMEOUT_S
-        while not holds():
-            if self.has_ended():
-                raise self.error(f"ended with status {self.child.returncode}")
-            if time.monotonic() > deadline:
-                raise self.error(f"did not {what} within {TIMEOUT_S} s")
-            pause()
-
     def finish(self) -> str:
         """Waits for a successful exit, and returns the standard output."""
         deadline = time.monotonic() + TIMEOUT_S
@@ -135,18 +126,13 @@ class Process:
 
 
 class Broker(NodeProcess):
-    """A node that runs on its site's clock, and is killed when the site closes."""
+    """A node that runs on its site's clock, and ends with this process."""
 
     def __init__(self, site: "Site", name: str, *program: str | Path) -> None:
         super().__init__(
             program, site.root / f"{name}.properties", site.root / f"{name}.log",
             [*ENDS_WITH_PARENT, *site.clock.launcher()], timeout_s=TIMEOUT_S, pause=pause,
         )
-        site.stack.callback(self.kill)
-
-    def start(self) -> None:
-        self.launch()
-        wait_until_ready(self)
 
     def cpu_s(self) -> float:
         """Returns the CPU time of all threads so far, including the kernel's io_uring workers."""
@@ -233,12 +219,9 @@ class Site:
                 journals = journal_disks[node - 1].directory / "journals"
                 journals.mkdir()
                 lines += [f"shard.journal.dir={journals}"]
-            broker = Broker(self, f"ringlog-{node}", ringlog)
-            broker.write_properties([listeners, *lines, *settings])
-            if len(nodes) > 1:
-                broker.format_storage(CLUSTER_ID)
-            broker.launch()
-            brokers.append(broker)
+            brokers.append(Broker(self, f"ringlog-{node}", ringlog))
+            cluster_id = CLUSTER_ID if len(nodes) > 1 else None
+            brokers[-1].deploy(self.stack, [listeners, *lines, *settings], cluster_id)
         wait_until_ready(*brokers)
         for broker in brokers:
             if not self.clock.is_used_by(broker.child.pid):
@@ -254,15 +237,12 @@ class Site:
             disk.limit_dirty_pages(KAFKA_DIRTY_SIZE_MAX)
             listeners = f"listeners=PLAINTEXT://127.0.0.1:{KAFKA_PORT + node}"
             listeners += f",CONTROLLER://127.0.0.1:{KAFKA_PORT + 10 + node}"
-            broker = Broker(self, f"kafka-{node}", *JAVA, "-cp", f"{jars}/*")
-            broker.write_properties([
+            brokers.append(Broker(self, f"kafka-{node}", *JAVA, "-cp", f"{jars}/*"))
+            brokers[-1].deploy(self.stack, [
                 f"node.id={node}", "process.roles=broker,controller", listeners,
                 f"log.dirs={disk.directory}/data", "controller.listener.names=CONTROLLER",
                 f"controller.quorum.voters={voters}", *KAFKA_SETTINGS,
-            ])
-            broker.format_storage(CLUSTER_ID)
-            broker.launch()
-            brokers.append(broker)
+            ], CLUSTER_ID)
         wait_until_ready(*brokers)
         return Cluster(f"127.0.0.1:{KAFKA_PORT + 1}", brokers, disks)
 

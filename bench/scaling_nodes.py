@@ -8,7 +8,6 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -36,7 +35,7 @@ class Broker(node_process.NodeProcess):
     def totals(self) -> Counter[str]:
         """Returns each metric's sum over its labels, in thousandths."""
         totals: Counter[str] = Counter()
-        with urllib.request.urlopen(f"http://{self.metrics}/metrics", timeout=30) as page:
+        with node_process.HTTP.open(f"http://{self.metrics}/metrics", timeout=30) as page:
             for line in page.read().decode().splitlines():
                 if not line.startswith("#"):
                     name = line.split("{")[0].split()[0].removeprefix("ringlog_")
@@ -52,17 +51,11 @@ class Broker(node_process.NodeProcess):
         return socket.create_connection((host, int(port)), WAIT_SECONDS_MAX)
 
 
-def free_addresses(count: int) -> list[str]:
-    with ExitStack() as stack:
-        bound = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"127.0.0.1:{each.getsockname()[1]}" for each in bound]
-
-
 @contextmanager
 def started(
     args: argparse.Namespace, settings: Sequence[str], nodes: int = 1, log_dirs: int = 1
 ) -> Iterator[list[Broker]]:
-    addresses = free_addresses(3 * nodes)
+    addresses = node_process.free_addresses(3 * nodes)
     voters = ",".join(f"{node + 1}@{each}" for node, each in enumerate(addresses[2::3]))
     with tempfile.TemporaryDirectory(dir=args.dir) as directory, ExitStack() as stack:
         brokers = []
@@ -75,13 +68,8 @@ def started(
                 own[-1] += f",CONTROLLER://{controller}"
                 own += [f"node.id={node + 1}", f"controller.quorum.voters={voters}"]
                 own += ["process.roles=broker,controller", "controller.listener.names=CONTROLLER"]
-            broker = Broker(args.ringlog, Path(directory, str(node)), address, metrics)
-            broker.write_properties(own)
-            if nodes > 1:
-                broker.format_storage(CLUSTER_ID)
-            broker.launch()
-            stack.callback(broker.kill)
-            brokers.append(broker)
+            brokers.append(Broker(args.ringlog, Path(directory, str(node)), address, metrics))
+            brokers[-1].deploy(stack, own, CLUSTER_ID if nodes > 1 else None)
         try:
             node_process.wait_until_ready(*brokers)
         except node_process.NodeError as error:

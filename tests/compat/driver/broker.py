@@ -67,9 +67,6 @@ class Ringlog(NodeProcess):
         self.launch_with(own, self.overrides)
         wait_until_ready(self)
 
-    def signal(self, number):
-        self.process.send_signal(number)
-
     def abandon(self):
         """Ends it, in whatever state it is; the directory stays."""
         self.kill()

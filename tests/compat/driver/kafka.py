@@ -107,9 +107,6 @@ class KeptKafka(Kafka):
             self.format(self.data)
         super().start(self.data)
 
-    def signal(self, number):
-        self.process.send_signal(number)
-
     def abandon(self):
         self.kill()
         self.remove()

@@ -4,10 +4,12 @@ Needs only the standard library.
 """
 
 import signal
+import socket
 import subprocess
 import time
 import urllib.request
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -25,11 +27,15 @@ class NodeError(RuntimeError):
     """A node has failed, or has missed a time limit."""
 
 
-def lines(*groups: Settings) -> list[str]:
-    found: list[str] = []
+def lines(*groups: Settings) -> Iterator[str]:
     for group in groups:
-        found += [f"{key}={group[key]}" for key in group] if isinstance(group, Mapping) else group
-    return found
+        yield from (f"{it}={group[it]}" for it in group) if isinstance(group, Mapping) else group
+
+
+def free_addresses(count: int) -> list[str]:
+    with ExitStack() as stack:
+        bound = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [f"127.0.0.1:{each.getsockname()[1]}" for each in bound]
 
 
 def is_ready_at(metrics_address: str) -> bool:
@@ -97,6 +103,14 @@ class NodeProcess:
         """Starts Ringlog with -o instead of a file, which a full disk would reject."""
         self.spawn([*self.program, "start", *(f"-o{line}" for line in lines(*groups))])
 
+    def deploy(self, stack: ExitStack, settings: Settings, cluster_id: str | None = None) -> None:
+        """Launches a new node, which `stack` kills. Formats it first if it has a cluster ID."""
+        self.write_properties(settings)
+        if cluster_id:
+            self.format_storage(cluster_id)
+        self.launch()
+        stack.callback(self.kill)
+
     def spawn(self, command: Command) -> None:
         with self.log.open("ab") as log:
             self.launch_position = log.tell()
@@ -144,6 +158,9 @@ class NodeProcess:
             self.kill()
         if status != (128 + signal.SIGTERM if self.is_kafka else 0):
             raise self.error(f"stopped with status {status}")
+
+    def signal(self, number: int) -> None:
+        self.child.send_signal(number)
 
     def kill(self) -> None:
         if self.process:

@@ -242,9 +242,8 @@ class Nodes:
 
     def print_logs(self) -> None:
         for node in self.all.values():
-            if node.log.exists():
-                lines = node.log.read_text(errors="replace").splitlines()[-LOG_LINE_COUNT:]
-                print(f"--- {node.log}", *(line[:300] for line in lines), sep="\n")
+            lines = node.tail().splitlines()[-LOG_LINE_COUNT:]
+            print(f"--- {node.log}", *(line[:300] for line in lines), sep="\n")
 
 
 @contextmanager

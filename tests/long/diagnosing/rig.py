@@ -12,14 +12,13 @@ import urllib.request
 from pathlib import Path
 
 from driver.groups import call
-from driver.node_process import NodeProcess, is_ready_at, wait_until_ready
+from driver.node_process import HTTP, NodeProcess, is_ready_at, wait_until_ready
 
 NODE_IDS = (1, 2, 3)
 DEADLINE_S = 60
 MONITOR = "127.0.0.1:30000"
 PASSWORD = "diagnosis-password"
 *OTHER_CPUS, LEADER_CPU = sorted(os.sched_getaffinity(0))
-HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def run(*command):
@@ -94,7 +93,8 @@ class Node(NodeProcess):
             rig.output / f"node-{node_id}.log",
             probe=lambda: is_ready_at(self.metrics), timeout_s=DEADLINE_S,
         )
-        self.write_properties([
+        self.log.unlink(missing_ok=True)
+        self.deploy(rig, [
             f"node.id={node_id}", "process.roles=broker,controller",
             f"listeners=A://{self.address},B://{self.internal},C://{self.controller}",
             "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT",
@@ -102,11 +102,7 @@ class Node(NodeProcess):
             f"controller.quorum.voters={voters}", f"log.dirs={self.log_dir}",
             f"metrics.listener={self.metrics}", "shards=2", "shard.cpus=none",
             "memory.total.bytes=268435456", "shard.journal.bytes=4194304", *settings,
-        ])
-        self.format_storage("MkU3OEVBNTcwNTJENDM2Qg")
-        self.log.unlink(missing_ok=True)
-        self.launch()
-        rig.callback(self.kill)
+        ], "MkU3OEVBNTcwNTJENDM2Qg")
         rig.pids.append(self.process.pid)
 
     def mount_disk(self, rig):
