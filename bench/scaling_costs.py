@@ -129,7 +129,9 @@ def cpu(args: argparse.Namespace, shards: int) -> str:
 
 def cache(args: argparse.Namespace, shards: int) -> str:
     with started(args, [f"shards={shards}", f"memory.total.bytes={shards * 80 << 20}"]) as [broker]:
-        found = re.findall(r"(per shard: )?tail cache (\d+) MiB", broker.log.read_text())[0]
+        pattern = re.compile(r"(per shard: )?tail cache (\d+) MiB")
+        broker.wait_until("log its cache size", lambda: pattern.search(broker.output()))
+        found = pattern.findall(broker.output())[0]
         node_size = (int(found[1]) << 20) * (shards if found[0] else 1)
         frame = produce_request(create_topic(args, [broker], 1), 500_000)
         with broker.connect() as consumer, broker.connect() as producer:
