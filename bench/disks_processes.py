@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -112,6 +112,18 @@ class Process:
 
     def error(self, problem: str) -> RunError:
         return RunError(f"{self.name} {problem}\n{self.log()[-2000:]}".strip())
+
+    def check_running(self) -> None:
+        if self.has_ended():
+            raise self.error(f"ended with status {self.child.returncode}")
+
+    def wait_for(self, goal: str, holds: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + TIMEOUT_S
+        while not holds():
+            self.check_running()
+            if time.monotonic() > deadline:
+                raise self.error(f"did not {goal} within {TIMEOUT_S} s")
+            pause()
 
     def finish(self) -> str:
         """Waits for a successful exit, and returns the standard output."""
