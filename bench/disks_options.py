@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 
-from disks_outcomes import KAFKA_MODES, Case
+from disks_outcomes import Case
 from disks_rows import (
     DRIVE_TARGETS,
     DRIVES,
@@ -93,6 +93,10 @@ def new_parser(description: str | None) -> argparse.ArgumentParser:
     add("--kafka-warmup-seconds", type=float, default=20, help="for its compiler; default: 20")
     add("--warmup-seconds", type=float, help="of each run; default: 5, or by the fast drive")
     add("--seconds", type=float, help="measured in each run; default: 8, or by the fast drive")
+    add(
+        "--real-seconds", action="store_true",
+        help="--warmup-seconds and --seconds are in real time, also where the clock is slow",
+    )
     add("--disk-gib", type=int, help="the size of each disk; default: 6, or 256 for a fast drive")
     add("--json", type=Path, metavar="FILE", help="also write the results there")
     add("--tiny", action="store_true", help="only check that the benchmark runs; judge nothing")
@@ -102,8 +106,6 @@ def new_parser(description: str | None) -> argparse.ArgumentParser:
 def check_case(parser: argparse.ArgumentParser, args: argparse.Namespace, case: Case) -> None:
     drive, row = DRIVES[case.disk], ROWS[case.row]
     is_slow = (args.slow or drive.slow_factor) != 1
-    if case.broker in KAFKA_MODES and (is_slow or drive.is_fast):
-        parser.error(f"Kafka cannot run in slow time or on a fast drive, as on {case.disk} here")
     if isinstance(row.load, ForeignLoad) and is_slow:
         parser.error(f"{case.row} cannot run in slow time; omit it, or pass --slow 1")
     if row.node_count > 1 and drive.is_fast:

@@ -43,6 +43,15 @@ KAFKA_SETTINGS = [
     "log.index.size.max.bytes=131072", "log.segment.delete.delay.ms=250",
     "log.initial.task.delay.ms=1000", "offsets.topic.replication.factor=1",
 ]
+# The default intervals of Kafka's periodic flushes.
+KAFKA_INTERVALS_MS = {
+    "metadata.max.idle.interval.ms": 500,
+    "replica.high.watermark.checkpoint.interval.ms": 5000,
+    "log.flush.offset.checkpoint.interval.ms": 60_000,
+    "log.flush.start.offset.checkpoint.interval.ms": 60_000,
+    # A slow flush of the metadata log must not fence the broker.
+    "broker.session.timeout.ms": 9000,
+}
 
 stop_signals: list[int] = []
 # A run has no result.
@@ -240,9 +249,14 @@ class Site:
                 raise RunError(f"{ringlog} ignores LD_PRELOAD; slow time needs a dynamic build")
         return Cluster(f"127.0.0.1:{RINGLOG_PORT + 1}", brokers, data_disks, journal_disks)
 
-    def start_kafka(self, jars: Path, disks: Sequence[Disk]) -> Cluster:
-        """Starts one node for each disk."""
+    def start_kafka(self, jars: Path, disks: Sequence[Disk], slow_factor: float = 1) -> Cluster:
+        """Starts one node for each disk, for loads whose clock is slower by `slow_factor`.
+
+        Kafka keeps the real clock, because disks_clock.c does not convert the JVM's timed waits.
+        No timer paces its appends, and its periodic flushes get longer intervals.
+        """
         brokers = []
+        intervals = [f"{key}={ms * slow_factor:.0f}" for key, ms in KAFKA_INTERVALS_MS.items()]
         nodes = range(1, len(disks) + 1)
         voters = ",".join(f"{it}@127.0.0.1:{KAFKA_PORT + 10 + it}" for it in nodes)
         for node, disk in zip(nodes, disks, strict=True):
@@ -253,7 +267,7 @@ class Site:
             brokers[-1].deploy(self.stack, [
                 f"node.id={node}", "process.roles=broker,controller", listeners,
                 f"log.dirs={disk.directory}/data", "controller.listener.names=CONTROLLER",
-                f"controller.quorum.voters={voters}", *KAFKA_SETTINGS,
+                f"controller.quorum.voters={voters}", *KAFKA_SETTINGS, *intervals,
             ], CLUSTER_ID)
         wait_until_ready(*brokers)
         return Cluster(f"127.0.0.1:{KAFKA_PORT + 1}", brokers, disks)

@@ -24,6 +24,11 @@ class Drive:
         return self.slow_factor > 1
 
     @property
+    def has_slow_syncs(self) -> bool:
+        """Such a drive limits Kafka with a flush to a rate that two cores reach in real time."""
+        return bool(self.limits.flush_s or self.limits.seek_s)
+
+    @property
     def size_gib(self) -> int:
         return 256 if self.is_fast else 6
 
@@ -80,6 +85,9 @@ class Row:
     scales: tuple[float, float] | None = None
     # The disk's latency from the end of the warm-up.
     later_latency_s: float | None = None
+    # A run ends when the producers' buffers are empty, so Kafka with a flush gets smaller ones.
+    # Each must hold well over five batches for every partition, or batches are sent half empty.
+    flushing_kafka_buffer_mib: int | None = None
 
     @property
     def figure(self) -> str:
@@ -121,7 +129,7 @@ LOADS = {
     "bulk": Row("--partitions=16", {"gp3": 0.95, "nvme": 0.95}),
     "16k": Row("--partitions=16 --batch-size=16384", {"gp3": 0.88, "nvme": 0.90}),
     "keyed": Row(KEYED, {"gp3": 0.85, "nvme": 0.85}),
-    "keyed-8": Row(KEYED_8, {"gp3": 0.93, "nvme": 0.93}),
+    "keyed-8": Row(KEYED_8, {"gp3": 0.93, "nvme": 0.93}, flushing_kafka_buffer_mib=16),
     "keyed-wide": Row(KEYED_WIDE, {"gp3": 0.55, "nvme": 0.75}),
 }
 FOREIGN_ROWS = foreign_rows()

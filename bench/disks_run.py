@@ -25,6 +25,11 @@ QUIET_MARGIN_S = 1.5
 SETTLE_S = 25
 # In slow time, a load may also overrun by this much of its own time.
 SLOW_OVERRUN_S = 10
+# Kafka flushes several files for each new partition, which would take minutes in slow time. The
+# limits therefore apply once the load has written this much.
+KAFKA_UNLIMITED_SIZE = 16 << 20
+# A disk that wrote less of the acknowledged bytes has left the rest in Kafka's page cache.
+WRITTEN_FRACTION_MIN = 0.95
 # How the reason begins with which `bench` rejects a run for the CPU time of its clients.
 CPU_REASON = "the clients took "
 
@@ -52,6 +57,11 @@ class Meter:
         counts = [[disk.counts() for disk in group] for group in groups]
         cpu_s = sum(it.cpu_s() for it in self.cluster.brokers)
         self.samples.append(Sample(self.clock.now(), cpu_s, counts))
+
+    def written_size(self) -> int:
+        """Returns what the first data disk has written since the first sample."""
+        first, last = (self.samples[it].counts[0][0] for it in (0, -1))
+        return last.written_size - first.written_size
 
     def nearest(self, at: float) -> Sample:
         return min(self.samples, key=lambda it: abs(it.at - at))
@@ -100,18 +110,23 @@ class Run:
     def __init__(self, args: argparse.Namespace, case: Case) -> None:
         self.case, self.row, self.drive = case, ROWS[case.row], DRIVES[case.disk]
         self.mode = KAFKA_MODES.get(case.broker, self.row.mode)
-        self.clock = Clock(args.slow or self.drive.slow_factor)
+        is_real_time = case.broker == "kafka-flush" and self.drive.has_slow_syncs
+        self.clock = Clock(args.slow or (1 if is_real_time else self.drive.slow_factor))
         self.disk_gib: int = args.disk_gib or self.drive.size_gib
         scales = self.row.scales or (1, 1)
         self.first_limits, self.limits = (scaled(self.drive.limits, it) for it in scales)
-        self.warmup_s: float = args.warmup_seconds
-        if args.warmup_seconds is None:
-            self.warmup_s = self.drive.warmup_s
-        self.asked_seconds: float = args.seconds or self.drive.seconds
+        unit_s = 1 / self.clock.factor if args.real_seconds else 1
+        self.warmup_s = self.drive.warmup_s
+        if args.warmup_seconds is not None:
+            self.warmup_s = args.warmup_seconds * unit_s
+        self.asked_seconds: float = args.seconds * unit_s if args.seconds else self.drive.seconds
         self.seconds = self.asked_seconds
         # From the start of the load until the limits change.
         self.change_after_s = math.inf
         self.changed: float | None = None
+        self.starts_unlimited = case.broker in KAFKA_MODES and self.clock.is_slow
+        if self.starts_unlimited:
+            self.first_limits = Limits()
         if self.row.scales:
             self.change_after_s = self.warmup_s + BEFORE_CHANGE_S
             self.seconds = BEFORE_CHANGE_S + FOLLOW_S_MAX + max(self.seconds, 2 * FOLLOW_WINDOW_S)
@@ -143,6 +158,8 @@ class Run:
         options += [f"--warmup-seconds={self.warmup_s}", f"--max-bytes={self.disk_gib}GiB"]
         if rate := self.records_per_second():
             options += [f"--rate={rate:.0f}"]
+        if self.case.broker == "kafka-flush" and row.flushing_kafka_buffer_mib:
+            options += [f"--buffer-memory={row.flushing_kafka_buffer_mib}MiB"]
         producers: list[Load] = [Producer(site, "bench", address, options)]
         if row.quiet_options:
             options = [*row.quiet_options.split(), f"--class={self.mode}"]
@@ -175,7 +192,8 @@ class Run:
                 broker.check_alive()
             meter.sample()
             elapsed_s = self.clock.now() - started
-            if not self.changed and elapsed_s > self.change_after_s:
+            has_load = self.starts_unlimited and meter.written_size() > KAFKA_UNLIMITED_SIZE
+            if not self.changed and (has_load or elapsed_s > self.change_after_s):
                 cluster.limit(self.clock.real_limits(self.limits))
                 self.changed = self.clock.now()
             if elapsed_s > self.warmup_s + self.seconds + overrun_s:
@@ -194,6 +212,8 @@ class Run:
         load, timed = reports[0], reports[-1]
         if self.clock.is_slow and load.began > self.clock.now():
             raise RunError("bench ignores LD_PRELOAD; slow time needs a dynamic build")
+        if self.starts_unlimited and (self.changed or math.inf) > load.began:
+            raise RunError("the disk was still unlimited after the warm-up; raise --warmup-seconds")
         if timed.began < load.began or timed.ended > load.ended:
             raise RunError("the busy load did not cover the quiet topic's measurement")
         if load.ended - load.began < self.seconds - FOLLOW_STEP_S:
@@ -222,13 +242,17 @@ class Run:
             invalid = {it for it in invalid if not it.startswith(CPU_REASON)}
         if any(it.discarded_read_count for group in last.counts for it in group):
             invalid.add("the broker read records that a fast drive does not keep")
+        disks = [usage(first, last, it, rate, self.limits) for it in range(len(last.counts))]
+        written = disks[0].bytes_per_acknowledged_byte
+        if self.starts_unlimited and not offered_rate and written < WRITTEN_FRACTION_MIN:
+            invalid.add(f"the disk wrote only {written:.0%} of the acknowledged bytes")
         return Figures(
             share=rate / self.limits.bytes_per_second,
             mb_per_s=rate / 1e6,
             keeps_up=rate >= OFFERED_RATE_FRACTION_MIN * offered_rate,
             p50_ms=timed.json["batch_us"]["p50"] / 1e3,
             p99_ms=timed.json["batch_us"]["p99"] / 1e3,
-            disks=[usage(first, last, it, rate, self.limits) for it in range(len(last.counts))],
+            disks=disks,
             steal_percent=load.json["cpu"]["steal_percent"],
             invalid=sorted(invalid),
             slow_factor=self.clock.factor,
