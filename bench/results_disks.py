@@ -1,38 +1,68 @@
-"""Turns the JSON of bench/disks into the tables of bench/publish-results."""
+"""Turns the JSON of bench/disks into the tables and sentences of bench/publish-results."""
 
 import json
+import math
 import statistics
-from collections.abc import Sequence
+from collections.abc import Mapping
 from pathlib import Path
+from typing import NamedTuple
 
-from results_tables import Json, markdown, number, paragraph, ratio, spread
+from results_tables import BROKERS, Json, markdown, number, paragraph, ratio, spread
 
 Runs = list[Json]
-# The file system, the disk and the row of bench/disks.
-Load = tuple[str, str, str]
 
-PARTS = ("emulated", "other-disks-ext4", "other-disks-cached", "cluster")
-BROKERS = {"ringlog": "Ringlog", "kafka": "Kafka, no flush", "kafka-flush": "Kafka, flush"}
-LOADS: dict[str, Load] = {
-    "128 KiB batches": ("xfs", "gp3", "bulk"),
-    "16 KiB batches": ("xfs", "gp3", "16k"),
-    "Keyed": ("xfs", "gp3", "keyed"),
-    "Keyed, eight producers": ("xfs", "gp3", "keyed-8"),
-    "Keyed, 1,000 partitions": ("xfs", "gp3", "keyed-wide"),
-    "Keyed, three nodes": ("xfs", "gp3", "replicated"),
-    "Keyed, ext4": ("ext4", "gp3", "keyed"),
-    "Keyed, flushes of 2 ms": ("xfs", "cached", "keyed"),
+
+class Load(NamedTuple):
+    """A case of bench/disks. The last two fields apply only to Ringlog."""
+
+    disk: str
+    row: str
+    file_system: str = "xfs"
+    shards: int = 2
+    journal: str = "same"
+
+
+PARTS = (
+    "emulated", "latency", "ext4", "small-drives", "server-nvme", "desktop-nvme", "sata", "raid",
+    "cluster", "variants-shards", "variants-ext4", "variants-journal", "variants-nvme",
+    "variants-quiet",
+)
+DRIVE_TITLES = {
+    "gp3": "Cloud volume",
+    "cached": "Cloud volume with a cache",
+    "nvme": "A fraction of an NVMe",
+    "server-nvme": "Server NVMe",
+    "desktop-nvme": "Desktop NVMe",
+    "sata": "SATA SSD",
+    "raid": "Hard-disk RAID",
 }
-HEADLINE_LOADS = [it for it in LOADS if it not in ("Keyed, eight producers", "Keyed, ext4")]
-FIXED_LOADS: dict[str, Load] = {
-    "A quarter": ("xfs", "gp3", "quarter"),
-    "Half": ("xfs", "gp3", "half"),
+# The rows that run on every drive.
+DRIVE_ROWS = {"keyed-8": "Keyed, eight producers", "bulk-4": "Bulk, four producers"}
+DRIVE_LOADS = [Load(disk, row) for disk in DRIVE_TITLES for row in DRIVE_ROWS]
+VOLUME_LOADS = {
+    "16 KiB batches": Load("gp3", "16k"),
+    "Keyed": Load("gp3", "keyed"),
+    "Keyed, 1,000 partitions": Load("gp3", "keyed-wide"),
+    "Keyed, three nodes": Load("gp3", "replicated"),
+    "Keyed, ext4": Load("gp3", "keyed", "ext4"),
 }
-RATE_METHOD = (
-    "Each node has an emulated cloud volume with XFS: 125 MB/s, 3,000 operations a second and "
-    "1 ms. Figures are MB/s of acknowledged 1 KiB records. Keyed loads send batches of up to "
-    "16 KiB to 100 partitions. There is one producer, or four with 1,000 partitions or three "
-    "nodes. Kafka with a flush has `flush.messages=1`."
+FIXED_LOADS = {"A quarter": Load("gp3", "quarter"), "Half": Load("gp3", "half")}
+# Kafka with a flush cannot reach the fixed loads.
+LATENCY_BROKERS = ("ringlog", "kafka")
+VARIANT_ROWS = ("16k", "keyed", "keyed-wide")
+SEE_ABOVE = "See above"
+
+DRIVE_METHOD = (
+    "Figures are MB/s of acknowledged 1 KiB records on XFS, with two shards. The keyed load sends "
+    "batches of up to 16 KiB to 100 partitions, and the bulk load 128 KiB batches to 16. Kafka "
+    "with a flush has `flush.messages=1`, and its keyed producers have buffers of 16 MiB, so that "
+    "a run ends in time. Without a flush, it may keep 256 MiB of dirty pages. "
+    "Drives marked † ran in slow time, which hides CPU time: real cores may not reach these rates. "
+    "Where flushes or seeks are slow, Kafka with a flush ran in real time."
+)
+VOLUME_METHOD = (
+    "Further loads on the cloud volume have one producer, or four with 1,000 partitions or three "
+    "nodes."
 )
 LATENCY_METHOD = (
     "Eight keyed producers offer a share of that volume's bandwidth. Figures are the milliseconds "
@@ -44,18 +74,31 @@ def load(directory: Path) -> Runs:
     return [run for it in PARTS for run in json.loads((directory / f"{it}.json").read_text())]
 
 
-def rounds(runs: Runs, wanted: Load, broker: str) -> list[Json]:
-    """Returns the figures of each round. Fails without one, because a gap could hide a loss."""
-    found = []
-    for run in runs:
-        case = run["case"]
-        if (case["file_system"], case["disk"], case["row"], case["broker"]) == (*wanted, broker):
-            if not run["figures"]:
-                raise ValueError(f"{' '.join(wanted)} failed on {broker}: {run['error']}")
-            found.append(run["figures"])
+def load_of(case: Json) -> Load:
+    own = {it: case[it] for it in Load._fields if case[it] is not None}
+    return Load(**own)
+
+
+def outcomes(runs: Runs, wanted: Load, broker: str) -> Runs:
+    """Returns the outcome of each round. Fails without one, because a gap could hide a loss."""
+    found = [it for it in runs if (load_of(it["case"]), it["case"]["broker"]) == (wanted, broker)]
+    name = " ".join(map(str, wanted))
     if not found:
-        raise ValueError(f"{' '.join(wanted)} was not measured on {broker}")
+        raise ValueError(f"{name} was not measured on {broker}")
+    for run in found:
+        if not run["figures"]:
+            raise ValueError(f"{name} failed on {broker}: {run['error']}")
     return found
+
+
+def rounds(runs: Runs, wanted: Load, broker: str) -> list[Json]:
+    return [it["figures"] for it in outcomes(runs, wanted, broker)]
+
+
+def drive_title(runs: Runs, disk: str) -> str:
+    """Marks a drive that ran in slow time."""
+    own = (it["figures"] for it in runs if it["case"]["disk"] == disk and it["figures"])
+    return DRIVE_TITLES[disk] + (" †" if any(it["slow_factor"] != 1 for it in own) else "")
 
 
 def median(figures: list[Json], name: str) -> float:
@@ -68,16 +111,21 @@ def rate_ratios(runs: Runs, wanted: Load, broker: str) -> Json:
     return spread([ours["mb_per_s"] / theirs["mb_per_s"] for ours, theirs in pairs])
 
 
-def rate_table(runs: Runs, titles: Sequence[str]) -> str:
+def rate_table(runs: Runs, loads: Mapping[str, Load]) -> str:
     lines = [["Load", "Ringlog", "Kafka, no flush", "Ratio", "Kafka, flush", "Ratio"]]
-    for title in titles:
+    for title, wanted in loads.items():
         cells = [title]
         for broker in BROKERS:
-            cells.append(number(median(rounds(runs, LOADS[title], broker), "mb_per_s")))
+            cells.append(number(median(rounds(runs, wanted, broker), "mb_per_s")))
             if broker != "ringlog":
-                cells.append(ratio(rate_ratios(runs, LOADS[title], broker), is_higher_better=True))
+                cells.append(ratio(rate_ratios(runs, wanted, broker), is_higher_better=True))
         lines.append(cells)
     return markdown(lines)
+
+
+def drive_table(runs: Runs) -> str:
+    titles = (f"{drive_title(runs, it.disk)}: {DRIVE_ROWS[it.row].lower()}" for it in DRIVE_LOADS)
+    return rate_table(runs, dict(zip(titles, DRIVE_LOADS, strict=True)))
 
 
 def keeps_up(figures: list[Json]) -> bool:
@@ -85,12 +133,12 @@ def keeps_up(figures: list[Json]) -> bool:
 
 
 def latency_table(runs: Runs) -> str:
-    lines = [["Load", "Percentile", *BROKERS.values()]]
+    lines = [["Load", "Percentile", *(BROKERS[it] for it in LATENCY_BROKERS)]]
     for title, wanted in FIXED_LOADS.items():
         ours = rounds(runs, wanted, "ringlog")
         for name in ["p50", "p99"]:
             cells = [title if name == "p50" else "", name]
-            for broker in BROKERS:
+            for broker in LATENCY_BROKERS:
                 figures = rounds(runs, wanted, broker)
                 value = median(figures, f"{name}_ms")
                 if not keeps_up(figures):
@@ -103,28 +151,67 @@ def latency_table(runs: Runs) -> str:
     return markdown(lines)
 
 
-def rate_sentence(runs: Runs) -> str:
-    def of(broker: str, *titles: str) -> list[float]:
-        return [rate_ratios(runs, LOADS[it], broker)["median"] for it in titles]
+def variant_cell(runs: Runs, wanted: Load, name: str) -> str:
+    """Returns Ringlog's figure, in bold if it missed its target."""
+    if wanted in (*VOLUME_LOADS.values(), *FIXED_LOADS.values()):
+        return SEE_ABOVE
+    figures = rounds(runs, wanted, "ringlog")
+    text = number(median(figures, name))
+    if not keeps_up(figures):
+        text = f"Reaches only {number(median(figures, 'mb_per_s'))} MB/s"
+    is_missed = any(it["is_met"] is False for it in outcomes(runs, wanted, "ringlog"))
+    return f"**{text}**" if is_missed else text
 
-    plain, keyed = of("kafka", "16 KiB batches", "Keyed")
-    one, eight = of("kafka-flush", "Keyed", "Keyed, eight producers")
+
+def variant_tables(runs: Runs) -> str:
+    shares = [
+        ["Share of the bandwidth", "Eight shards", "ext4", "Journal on another disk", "`nvme`"]
+    ]
+    for row in VARIANT_ROWS:
+        loads = [
+            Load("gp3", row, shards=8), Load("gp3", row, "ext4"),
+            Load("gp3", row, journal="second"), Load("nvme", row),
+        ]
+        shares.append([f"`{row}`", *(variant_cell(runs, it, "share") for it in loads)])
+    latencies = [["Batch p99 in ms", "Journal on the same disk", "Journal on another disk"]]
+    for row in ("quarter", "half", "quiet"):
+        loads = [Load("gp3", row), Load("gp3", row, journal="second")]
+        latencies.append([f"`{row}`", *(variant_cell(runs, it, "p99_ms") for it in loads)])
+    return f"{markdown(shares)}\n\n{markdown(latencies)}"
+
+
+def rate_clause(runs: Runs, broker: str, name: str) -> str:
+    """Counts the losses on all drives, and states the worst ratio."""
+    ratios = [round(rate_ratios(runs, it, broker)["median"], 2) for it in DRIVE_LOADS]
+    loss_count = sum(it < 1 for it in ratios)
+    if not loss_count:
+        return f"at least {min(ratios):.1f} times as fast as {name}"
     return (
-        f"on an emulated cloud volume with 16 KiB batches, it has {plain:.2f} of Kafka's unflushed "
-        f"throughput, or {keyed:.2f} with keys. If Kafka flushes too, Ringlog is {one:.0f} times "
-        f"as fast with one keyed producer, and {eight:.0f} times with eight."
+        f"slower than {name} in {loss_count} of these {len(ratios)} cases, with "
+        f"{min(ratios):.0%} of its rate at worst"
     )
 
 
-def latency_sentence(runs: Runs) -> str:
-    def p99(title: str, broker: str) -> str:
-        figures = rounds(runs, FIXED_LOADS[title], broker)
-        return f"{median(figures, 'p99_ms'):.1f} ms" if keeps_up(figures) else "overloaded"
-
+def rate_sentence(runs: Runs) -> str:
     return (
-        f"at a quarter of that volume's bandwidth, its p99 is {p99('A quarter', 'ringlog')}, and "
-        f"unflushed Kafka's is {p99('A quarter', 'kafka')}. At half, they are "
-        f"{p99('Half', 'ringlog')} and {p99('Half', 'kafka')}."
+        f"Ringlog is {rate_clause(runs, 'kafka', 'Kafka without a flush')}, and "
+        f"{rate_clause(runs, 'kafka-flush', 'Kafka with one')}."
+    )
+
+
+def latency_clause(runs: Runs, wanted: Load) -> str:
+    both = [rounds(runs, wanted, it) for it in LATENCY_BROKERS]
+    ours, theirs = (median(it, "p99_ms") if keeps_up(it) else math.inf for it in both)
+    verdict = "lower" if ours < theirs else "higher" if ours > theirs else "the same"
+    texts = ("overloaded" if it == math.inf else f"{it:.1f} ms" for it in (ours, theirs))
+    return f"{verdict} ({' against '.join(texts)})"
+
+
+def latency_sentence(runs: Runs) -> str:
+    quarter, half = (latency_clause(runs, it) for it in FIXED_LOADS.values())
+    return (
+        f"compared with Kafka without a flush, Ringlog's p99 is {quarter} at a quarter of the "
+        f"cloud volume's bandwidth, and {half} at half."
     )
 
 

@@ -7,6 +7,8 @@ from typing import Any
 
 Json = dict[str, Any]
 
+BROKERS = {"ringlog": "Ringlog", "kafka": "Kafka, no flush", "kafka-flush": "Kafka, flush"}
+
 
 def spread(values: Sequence[float]) -> Json:
     """Returns the fields that `bench compare --json` has for a figure."""
@@ -34,4 +36,6 @@ def markdown(rows: Sequence[Sequence[str]]) -> str:
 
 
 def paragraph(text: str, indent: str = "") -> str:
-    return textwrap.fill(text, 120, break_on_hyphens=False, subsequent_indent=indent)
+    return textwrap.fill(
+        text, 120, break_on_hyphens=False, break_long_words=False, subsequent_indent=indent
+    )

@@ -1,18 +1,39 @@
 #!/usr/bin/env python3
-"""Tests how bench/publish-results joins measurements and writes the README's tables."""
+"""Tests that bench/regenerate-results measures what bench/publish-results needs, and the pages.
+
+All figures here are made up.
+"""
 
 import json
+import os
+import re
 import runpy
+import shutil
+import subprocess
 import sys
 import tempfile
 import unittest
+from dataclasses import asdict
 from pathlib import Path
 from types import SimpleNamespace
+from xml.etree import ElementTree
 
-sys.path.insert(0, str(Path(__file__).parents[1]))
-script = SimpleNamespace(**runpy.run_path(str(Path(__file__).parents[1] / "publish-results")))
-HEADLINES = script.HEADLINES
-disks = script.results_disks
+BENCH = Path(__file__).resolve().parents[1]
+sys.path.insert(0, str(BENCH))
+import disks_options  # noqa: E402
+import disks_rows  # noqa: E402
+import results_chart  # noqa: E402
+import results_disks as disks  # noqa: E402
+import results_drives as drives  # noqa: E402
+import results_slow_node as slow_node  # noqa: E402
+
+script = SimpleNamespace(**runpy.run_path(str(BENCH / "publish-results")))
+HEADLINES = [
+    ("replay", "mb_per_s"),
+    ("replay", "cpu_ms_per_mb"),
+    ("librdkafka-backlog", "first_read_cpu_ms_per_mb"),
+]
+SVG = "{http://www.w3.org/2000/svg}"
 
 
 def part(name, disk_rate):
@@ -46,13 +67,13 @@ def rows(ratio, count=3):
             "values": {"Ringlog": {"median": 100 * ratio}, "Kafka": {"median": 100}},
             "ratios": {"Ringlog": {"median": ratio, "min": 0.1, "max": 9, "count": count}},
         }
-        for name, figure, _ in HEADLINES
+        for name, figure in HEADLINES
     ]
 
 
 def measured(summary):
     figures = {}
-    for name, figure, _ in HEADLINES:
+    for name, figure in HEADLINES:
         figures.setdefault(name, []).append(figure)
     workloads = [
         {"name": name, "figures": own, "seconds": 3, "reports": {"Kafka": []}}
@@ -63,27 +84,72 @@ def measured(summary):
     return result
 
 
+def outcome(case, share, p99_ms=1, keeps_up=True):
+    drive = disks_rows.DRIVES[case["disk"]]
+    figures = {
+        "share": share, "mb_per_s": share * drive.limits.bytes_per_second / 1e6, "p50_ms": 1,
+        "p99_ms": p99_ms, "keeps_up": keeps_up, "invalid": [], "slow_factor": drive.slow_factor,
+    }
+    return {"case": case, "figures": figures, "error": None, "is_met": None}
+
+
 def runs(**by_broker):
-    """Returns the same rounds for every load. A round is its rate, its latency and keeps_up."""
+    """Returns the same rounds for every load. A round is its share, its latency and keeps_up."""
+    kafka_fields = {"shards": None, "journal": None}
     return [
-        {
-            "case": dict(zip(["file_system", "disk", "row"], load, strict=True))
-            | {"broker": broker, "round": number},
-            "figures": dict(zip(["mb_per_s", "p99_ms", "keeps_up"], values, strict=True))
-            | {"p50_ms": 1, "invalid": []},
-        }
-        for load in [*disks.LOADS.values(), *disks.FIXED_LOADS.values()]
+        outcome(
+            load._asdict() | {"broker": broker, "round": number}
+            | ({} if broker == "ringlog" else kafka_fields),
+            *values,
+        )
+        for load in [*disks.DRIVE_LOADS, *disks.VOLUME_LOADS.values(), *disks.FIXED_LOADS.values()]
         for broker in disks.BROKERS
         for number, values in enumerate(by_broker[broker.replace("-", "_")], 1)
     ]
 
 
 def usual_runs():
-    return runs(ringlog=[(100, 8, True)], kafka=[(125, 2, True)], kafka_flush=[(20, 5, False)])
+    return runs(ringlog=[(0.8, 8)], kafka=[(1, 2)], kafka_flush=[(0.16, 5)])
 
 
-def table(summary):
-    return script.comparison_text(measured(summary), usual_runs())
+def slow_outcomes():
+    """In each outcome, the last client fares worst."""
+
+    def clients(wait_s, after_ms):
+        return {
+            name: {
+                "healthy": {"p99_ms": 10},
+                "longest_latency_s": wait_s * number / 4,
+                "after": {"p99_ms": after_ms * number / 4},
+            }
+            for number, name in enumerate(slow_node.CLIENT_TITLES, 1)
+        }
+
+    return [
+        {"row": slow_node.ROW, "broker": broker, "clients": own, "losses": [], "error": None}
+        for broker, own in zip(
+            disks.BROKERS, [clients(1.5, 12), clients(0.1, 10), clients(20, 2000)], strict=True
+        )
+    ]
+
+
+def measurements(summary, emulated=None):
+    result, clients = measured(summary), slow_node.clients_of(slow_outcomes())
+    return script.Measurements(result, result, emulated or usual_runs(), clients)
+
+
+def lead(summary, emulated=None):
+    return " ".join(script.lead_text(measurements(summary, emulated)).split())
+
+
+def imitate(program, words):
+    """Stands in for bench/disks or bench/slow-node. Fails on the drive in FAILING_DISK."""
+    if program == "slow-node":
+        Path(words[words.index("--json") + 1]).write_text(json.dumps(slow_outcomes()))
+        return 0
+    args = disks_options.parse_arguments(words)
+    args.json.write_text(json.dumps([outcome(asdict(it), 0.5) for it in disks_options.cases(args)]))
+    return 2 if os.environ["FAILING_DISK"] in args.disks else 1
 
 
 class Parts(unittest.TestCase):
@@ -111,21 +177,8 @@ class Parts(unittest.TestCase):
 
 
 class Headlines(unittest.TestCase):
-    def test_lower_rates_and_higher_costs_are_bold(self):
-        self.assertIn("(MB/s) | 200 | 100 | 2.00 (0.10–9.00) |", table(rows(2)))
-        self.assertIn("(ms/MB) | 200 | 100 | **2.00 ", table(rows(2)))
-        self.assertIn("(MB/s) | 50.0 | 100 | **0.50 ", table(rows(0.5)))
-        self.assertIn("(ms/MB) | 50.0 | 100 | 0.50 ", table(rows(0.5)))
-
-    def test_one_run_has_no_range(self):
-        self.assertIn("| 2.00 (one run) |", table(rows(2, count=1)))
-
     def test_the_disk_rate_spans_all_parts(self):
         self.assertIn("300 to 500 MB/s", script.disk_method(measured(rows(2))))
-
-    def test_each_question_has_its_method_and_its_table(self):
-        pattern = "(?s)CPU allows.*bench replay.*Ratio.*disk allows.*125.*Ratio.*fixed load.*p99"
-        self.assertRegex(table(rows(2)), pattern)
 
     def test_a_figure_of_one_broker_is_dropped_and_listed(self):
         summary = rows(2)
@@ -135,35 +188,146 @@ class Headlines(unittest.TestCase):
         self.assertIn("replay: mb_per_s has no ratio", result["exclusions"][-1])
 
     def test_a_headline_without_a_valid_round_is_an_error(self):
-        self.assertRaisesRegex(ValueError, "librdkafka-backlog", table, rows(2)[:-1])
+        self.assertRaisesRegex(ValueError, "librdkafka-backlog", lead, rows(2)[:-1])
 
     def test_the_lead_states_losses_and_wins(self):
-        text = " ".join(script.lead_text(measured(rows(2)), usual_runs()).split())
-        self.assertIn("0.80 of Kafka's unflushed throughput", text)
-        self.assertIn("is 5 times as fast with one keyed producer", text)
-        self.assertIn("its p99 is 8.0 ms, and unflushed Kafka's is 2.0 ms", text)
+        text = lead(rows(2))
+        self.assertIn("slower than Kafka without a flush in 14 of these 14 cases, with 80%", text)
+        self.assertIn("at least 5.0 times as fast as Kafka with one", text)
+        self.assertIn("2.0 times Kafka's CPU time to read a backlog", text)
+        self.assertIn("p99 is higher (8.0 ms against 2.0 ms) at a quarter", text)
+
+    def test_one_loss_among_wins_is_stated(self):
+        mixed = runs(ringlog=[(1,)], kafka=[(0.5,)], kafka_flush=[(0.1,)])
+        mixed[0]["figures"]["mb_per_s"] /= 8
+        self.assertIn("in 1 of these 14 cases, with 25% of its rate", lead(rows(2), mixed))
 
     def test_the_lead_has_no_latency_of_a_broker_that_fell_behind(self):
-        behind = runs(ringlog=[(9, 8, False)], kafka=[(20, 2, True)], kafka_flush=[(5, 5, False)])
-        self.assertIn("At half, they are overloaded and 2.0 ms", disks.latency_sentence(behind))
+        behind = runs(ringlog=[(0.1, 1, False)], kafka=[(0.5, 2)], kafka_flush=[(0.1,)])
+        self.assertIn("higher (overloaded against 2.0 ms) at half", lead(rows(2), behind))
+
+    def test_the_lead_has_the_worst_client_of_each_broker_beside_a_slow_node(self):
+        pattern = "1.5 s and .* 1.2 times .* 0.1 s and 1.0 times .* 20.0 s and 200 times with one"
+        self.assertRegex(lead(rows(2)), pattern)
+
+
+class Pages(unittest.TestCase):
+    def test_the_readme_gets_the_chart_and_keeps_no_table_of_results(self):
+        old = script.README.read_text()
+        new = script.front_page(old, measurements(rows(2)))
+        self.assertRegex(new, r"!\[Bar chart.*Ringlog 80 to 80%.*\]\(bench/drives.svg\)")
+        self.assertNotIn("| Ringlog |", new)
+        self.assertEqual(*(re.findall(r"(?m)^## .*", it) for it in (old, new)))
+        self.assertEqual(*(it.partition("## Main limitations")[2] for it in (old, new)))
+        self.assertEqual(script.front_page(new, measurements(rows(2))), new)
+
+    def test_a_generated_section_replaces_a_separate_measurement(self):
+        page = f"### B\n{script.KEPT_HEADING}\nKept.\n### A\nOld.\n### A and B\nKept.\n"
+        expected = f"{script.KEPT_HEADING}\nKept.\n### A and B\nKept.\n"
+        self.assertEqual(script.kept_text(page, "### A\nNew.\n"), expected)
+
+    def test_a_failed_lossy_or_missing_run_beside_a_slow_node_is_an_error(self):
+        first, *rest = slow_outcomes()
+        for pattern, outcomes in {
+            "no quorum": [first | {"error": "no quorum"}, *rest],
+            "3 lost": [first | {"losses": ["3 lost"]}, *rest],
+            "not measured on ringlog": rest,
+        }.items():
+            self.assertRaisesRegex(ValueError, pattern, slow_node.clients_of, outcomes)
+
+
+class Chart(unittest.TestCase):
+    def setUp(self):
+        self.root = ElementTree.fromstring(results_chart.svg(drives.chart(usual_runs())))
+
+    def test_every_drive_has_a_bar_as_long_as_its_share_for_each_load_and_broker(self):
+        for series, share in enumerate([0.8, 1, 0.16]):
+            _legend, *bars = self.root.findall(f"{SVG}rect[@class='bar-{series}']")
+            widths = [round(float(it.get("width")) / results_chart.SCALE_WIDTH, 2) for it in bars]
+            self.assertEqual(widths, [share] * 2 * len(disks_rows.DRIVES))
+
+    def test_it_has_a_title_and_a_description(self):
+        self.assertIn("bandwidth", self.root.findtext(f"{SVG}title"))
+        self.assertIn("Kafka, flush 16 to 16%", self.root.findtext(f"{SVG}desc"))
+
+    def test_only_drives_in_slow_time_are_marked(self):
+        texts = [it.text for it in self.root.iter(f"{SVG}text")]
+        self.assertIn("SATA SSD †", texts)
+        self.assertIn("Cloud volume", texts)
+        table = disks.drive_table(usual_runs())
+        self.assertIn("| SATA SSD †: keyed", table)
+        self.assertIn("| Cloud volume: keyed", table)
+
+
+class Regeneration(unittest.TestCase):
+    """Runs the parts on emulated disks in a copy, with stand-ins for the programs."""
+
+    PARTS = "emulated latency other-disks server-nvme desktop-nvme sata raid cluster variants"
+
+    def setUp(self):
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for name in ["bench", "bin"]:
+            (self.root / name).mkdir()
+        for name in ["regenerate-results", "RESULTS.md"]:
+            shutil.copy(BENCH / name, self.root / "bench")
+        stand_ins = dict.fromkeys(["bin/ringlog", "bin/bench", "bin/jq", "bin/kcat", "bin/git"], "")
+        for name in ["disks", "slow-node"]:
+            command = f"'{sys.executable}' '{Path(__file__).resolve()}' --imitate {name}"
+            stand_ins[f"bench/{name}"] = f'exec {command} "$@"'
+        for name, line in stand_ins.items():
+            (self.root / name).write_text(f"#!/bin/sh\n{line}\n")
+            (self.root / name).chmod(0o755)
+
+    def regenerate(self, parts, failing_disk=""):
+        environment = {
+            "PATH": f"{self.root}/bin:{os.environ['PATH']}", "BINARIES": "bin", "MEMORY_DIR": ".",
+            "PARTS": parts, "FAILING_DISK": failing_disk,
+        }
+        program = self.root / "bench/regenerate-results"
+        return subprocess.run([program], env=environment, capture_output=True, text=True).stderr
+
+    def test_the_parts_measure_each_published_case_once(self):
+        self.regenerate(f"{self.PARTS} slow-node")
+        work = self.root / "target/results"
+        emulated = disks.load(work)
+        self.assertEqual(len({json.dumps(it["case"]) for it in emulated}), len(emulated))
+        result = measured(rows(2))
+        text = script.emulated_text(
+            script.Measurements(result, result, emulated, slow_node.load(work))
+        )
+        self.assertIn("| `keyed` | 0.50 | See above | 0.50 | 0.50 |", text)
+        self.assertIn("|  | Consumer group | 10.0 | 20.0 | 2,000 |", text)
+
+    def test_a_failed_part_neither_ends_the_run_nor_counts_as_measured(self):
+        log = self.regenerate("other-disks sata", failing_disk="gp3")
+        self.assertRegex(log, "other-disks: failed.*\nsata: measured")
+        log = self.regenerate("raid")
+        self.assertIn("sata: already measured", log)
+        self.assertRegex(log, "nothing is published .* other-disks")
 
 
 class EmulatedDisks(unittest.TestCase):
     def test_a_ratio_divides_runs_of_the_same_round(self):
-        ours, theirs = ([(it, 1, True) for it in rates] for rates in [(10, 20, 90), (40, 10, 30)])
-        text = disks.rate_table(runs(ringlog=ours, kafka=theirs, kafka_flush=ours), ["Keyed"])
+        ours, theirs = ([(it / 125,) for it in rates] for rates in [(10, 20, 90), (40, 10, 30)])
+        found = runs(ringlog=ours, kafka=theirs, kafka_flush=ours)
+        text = disks.rate_table(found, disks.VOLUME_LOADS)
         self.assertIn("| Keyed | 20.0 | 30.0 | 2.00 (0.25–3.00) | 20.0 | 1.00 (1.00–1.00) |", text)
 
+    def test_a_loss_is_bold_and_one_run_has_no_range(self):
+        text = disks.drive_table(usual_runs())
+        self.assertIn("| 100 | 125 | **0.80 (one run)** | 20.0 | 5.00 (one run) |", text)
+
     def test_a_broker_that_does_not_keep_up_has_no_latency(self):
-        text = disks.latency_table(usual_runs())
-        self.assertIn("| p99 | 8.00 | **2.00** | Reaches only 20.0 MB/s |", text)
+        self.assertIn("| p99 | 8.00 | **2.00** |", disks.latency_table(usual_runs()))
+        behind = runs(ringlog=[(0.5, 8)], kafka=[(0.16, 2, False)], kafka_flush=[])
+        self.assertIn("| p99 | 8.00 | Reaches only 20.0 MB/s |", disks.latency_table(behind))
 
     def test_a_failed_or_missing_run_is_an_error(self):
         failed = usual_runs()
         failed[0] |= {"figures": None, "error": "the disk is full"}
-        titles = list(disks.LOADS)
-        self.assertRaisesRegex(ValueError, "disk is full", disks.rate_table, failed, titles)
-        self.assertRaisesRegex(ValueError, "not measured", disks.rate_table, failed[1:], titles)
+        for publish in [disks.drive_table, drives.chart]:
+            self.assertRaisesRegex(ValueError, "disk is full", publish, failed)
+            self.assertRaisesRegex(ValueError, "not measured", publish, failed[1:])
 
     def test_flawed_runs_are_listed(self):
         flawed = usual_runs()
@@ -172,4 +336,6 @@ class EmulatedDisks(unittest.TestCase):
 
 
 if __name__ == "__main__":
+    if sys.argv[1:2] == ["--imitate"]:
+        sys.exit(imitate(sys.argv[2], sys.argv[3:]))
     unittest.main()
