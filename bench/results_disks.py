@@ -53,12 +53,9 @@ VARIANT_ROWS = ("16k", "keyed", "keyed-wide")
 SEE_ABOVE = "See above"
 
 DRIVE_METHOD = (
-    "Figures are MB/s of acknowledged 1 KiB records on XFS, with two shards. The keyed load sends "
-    "batches of up to 16 KiB to 100 partitions, and the bulk load 128 KiB batches to 16. Kafka "
-    "with a flush has `flush.messages=1`, and its keyed producers have buffers of 16 MiB, so that "
-    "a run ends in time. Without a flush, it may keep 256 MiB of dirty pages. "
-    "Drives marked † ran in slow time, which hides CPU time: real cores may not reach these rates. "
-    "Where flushes or seeks are slow, Kafka with a flush ran in real time."
+    "Figures are MB/s of acknowledged records on XFS, with two shards. Kafka with a flush has "
+    "`flush.messages=1`, and 16 MiB producer buffers in `keyed-8`. Drives marked † ran in slow "
+    "time, which hides CPU time; Kafka with a flush needs that only on the server NVMe."
 )
 VOLUME_METHOD = (
     "Further loads on the cloud volume have one producer, or four with 1,000 partitions or three "
@@ -124,7 +121,7 @@ def rate_table(runs: Runs, loads: Mapping[str, Load]) -> str:
 
 
 def drive_table(runs: Runs) -> str:
-    titles = (f"{drive_title(runs, it.disk)}: {DRIVE_ROWS[it.row].lower()}" for it in DRIVE_LOADS)
+    titles = (f"{drive_title(runs, it.disk)}: `{it.row}`" for it in DRIVE_LOADS)
     return rate_table(runs, dict(zip(titles, DRIVE_LOADS, strict=True)))
 
 

@@ -9,16 +9,10 @@ from results_tables import BROKERS, Json, markdown, number
 Clients = dict[str, dict[str, Json]]
 
 ROW = "disk-300ms"
-CLIENT_TITLES = {
-    "librdkafka": "librdkafka producer",
-    "java": "Java producer",
-    "transactional": "Transactional producer",
-    "group": "Consumer group",
-}
 METHOD = (
-    "Three nodes have a cloud volume each, and one volume takes 300 ms for each operation for "
-    "16 s. Latencies count from when a record was due. The last column starts 2 s after the node "
-    "has left every ISR, or 2 s after the fault if it stays. Each broker ran once."
+    "One of three cloud volumes takes 300 ms per operation for 16 s, once for each broker. Each "
+    "figure is the worst of four clients, and counts from when a record was due. The last starts "
+    "2 s after the node has left every ISR, or 2 s after the fault."
 )
 
 
@@ -42,12 +36,13 @@ def clients_of(outcomes: list[Json]) -> Clients:
 
 
 def table(clients: Clients) -> str:
-    lines = [["Broker", "Client", "Healthy p99 (ms)", "Longest wait (s)", "p99 afterwards (ms)"]]
+    lines = [["Broker", "Healthy p99 (ms)", "Longest wait (s)", "p99 afterwards (ms)"]]
     for broker, title in BROKERS.items():
-        for index, (name, client_title) in enumerate(CLIENT_TITLES.items()):
-            it = clients[broker][name]
-            values = it["healthy"]["p99_ms"], it["longest_latency_s"], it["after"]["p99_ms"]
-            lines.append(["" if index else title, client_title, *map(number, values)])
+        figures = [
+            (it["healthy"]["p99_ms"], it["longest_latency_s"], it["after"]["p99_ms"])
+            for it in clients[broker].values()
+        ]
+        lines.append([title, *(number(max(it)) for it in zip(*figures, strict=True))])
     return markdown(lines)
 
 

@@ -122,7 +122,7 @@ def slow_outcomes():
                 "longest_latency_s": wait_s * number / 4,
                 "after": {"p99_ms": after_ms * number / 4},
             }
-            for number, name in enumerate(slow_node.CLIENT_TITLES, 1)
+            for number, name in enumerate(["librdkafka", "java", "transactional", "group"], 1)
         }
 
     return [
@@ -255,8 +255,8 @@ class Chart(unittest.TestCase):
         self.assertIn("SATA SSD †", texts)
         self.assertIn("Cloud volume", texts)
         table = disks.drive_table(usual_runs())
-        self.assertIn("| SATA SSD †: keyed", table)
-        self.assertIn("| Cloud volume: keyed", table)
+        self.assertIn("| SATA SSD †: `keyed-8`", table)
+        self.assertIn("| Cloud volume: `keyed-8`", table)
 
 
 class Regeneration(unittest.TestCase):
@@ -296,7 +296,7 @@ class Regeneration(unittest.TestCase):
             script.Measurements(result, result, emulated, slow_node.load(work))
         )
         self.assertIn("| `keyed` | 0.50 | See above | 0.50 | 0.50 |", text)
-        self.assertIn("|  | Consumer group | 10.0 | 20.0 | 2,000 |", text)
+        self.assertIn("| Kafka, flush | 10.0 | 20.0 | 2,000 |", text)
 
     def test_a_failed_part_neither_ends_the_run_nor_counts_as_measured(self):
         log = self.regenerate("other-disks sata", failing_disk="gp3")
