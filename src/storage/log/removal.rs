@@ -261,11 +261,7 @@ async fn remove(directory: &LogDirectory, removal: Removal) {
 }
 
 /// Truncates a file in steps, until at most one step remains above `size`.
-pub(super) async fn shrink(
-    directory: &LogDirectory,
-    file: &File,
-    size: u64,
-) -> std::io::Result<()> {
+async fn shrink(directory: &LogDirectory, file: &File, size: u64) -> std::io::Result<()> {
     let reactor = directory.reactor();
     let mut left = file.size();
     while !directory.removes_nothing() {

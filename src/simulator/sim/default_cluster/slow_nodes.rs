@@ -468,6 +468,17 @@ fn a_degraded_broker_stands_in_for_a_second_one_that_fails() {
         let settings = &[settings, &["cluster.degradation.probation.ms=60000"]].concat();
         let mut cluster = Cluster::under(0, LIGHT, settings);
         cluster.delay_writes(cluster.victim, 300 * MILLISECOND);
+        if settings.contains(&"log.flush.before.ack=false") {
+            // These producers do not wait for such a disk, so only a bad link degrades its broker.
+            cluster.assert_unchanged(3 * SECOND);
+            let link = Link {
+                bytes_per_second: 20_000,
+                ..SLOW_LINK
+            };
+            cluster.set_links(cluster.victim, link);
+            cluster.rig.sim.run_for(6 * SECOND);
+            cluster.set_links(cluster.victim, FAST_LINK);
+        }
         cluster.rig.sim.run_for(6 * SECOND);
         cluster.assert_left_out(cluster.victim);
         cluster

@@ -66,8 +66,8 @@ struct Group {
     is_hurried: bool,
     /// Its predecessor becomes durable without it.
     follows_flushed: bool,
-    /// Requests arrived while an earlier commit ran, so more will probably follow.
-    is_busy: bool,
+    /// It is small, and requests arrived while an earlier commit ran, so more will probably follow.
+    is_paced: bool,
     /// It need not wait for that commit.
     may_overlap: bool,
 }
@@ -116,10 +116,6 @@ impl Group {
             follows_flushed: !self.flushed.0.is_empty(),
             ..Group::default()
         }
-    }
-
-    fn is_paced(&self) -> bool {
-        self.is_busy && self.size < PIPELINED_SIZE_MIN
     }
 
     /// Returns its whole units, so that no acknowledged unit is written twice (rule 2).
@@ -230,9 +226,10 @@ impl Journal {
         let is_awaited = log.write_state().is_hurried_after(run.from) || !log.flushes_before_ack();
         let is_cached = log.ends().kill_safe.bytes >= run.to.bytes;
         group.is_hurried |= !self.has_cached_ring() || (is_awaited && !is_cached);
-        group.is_busy |= self.commits.running_count.get() > 0;
+        let is_small = group.size < PIPELINED_SIZE_MIN;
+        group.is_paced = is_small && (group.is_paced || self.commits.running_count.get() > 0);
         let running_time = log.reactor.recent().since(self.commits.started_at.get());
-        group.may_overlap = group.size >= PIPELINED_SIZE_MIN || running_time >= SLOW_COMMIT_TIME;
+        group.may_overlap = !is_small || running_time >= SLOW_COMMIT_TIME;
         if log.flushes_before_ack() {
             group.flushed.push(log, run);
         } else {
@@ -337,7 +334,7 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
             continue;
         }
         let pause = (commits.started_at.get() + BUSY_INTERVAL_MIN).since(reactor.recent());
-        if !pause.is_zero() && commits.next.borrow().is_paced() {
+        if !pause.is_zero() && commits.next.borrow().is_paced {
             reactor.sleep(pause).await;
             continue;
         }

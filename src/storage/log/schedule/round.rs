@@ -59,8 +59,8 @@ pub(in crate::log) struct SharedRound {
     expected: AtomicU64,
     /// The [`Monotonic`] deadline of the running round or pause, or 0.
     deadline: AtomicU64,
-    /// The nanoseconds of the fastest write since the latest round began, and of the fastest since
-    /// the latest that a scheduler has written, or 0. A round's first write finds the disk idle.
+    /// The nanoseconds of the fastest write since the latest round began, and their value when a
+    /// round last began or was written, or 0. A round's first write finds the disk idle.
     shortest: AtomicU64,
     latency: AtomicU64,
     /// Rises whenever a wait may have ended.
@@ -97,6 +97,12 @@ impl SharedRound {
 
     pub(super) fn latency(&self) -> Duration {
         Duration::from_nanos(self.latency.load(Relaxed))
+    }
+
+    fn take_latency(&self, shortest: u64) {
+        if shortest > 0 {
+            self.latency.store(shortest, Relaxed);
+        }
     }
 
     pub(super) fn write_completed(&self, time: Duration) {
@@ -146,7 +152,7 @@ impl SharedRound {
         round.phase = Phase::Running { writing, unsettled };
         (round.number, round.began_at) = (round.number + 1, now);
         round.has_segment_writes = false;
-        self.shortest.store(0, Relaxed);
+        self.take_latency(self.shortest.swap(0, Relaxed));
         self.peak.store(self.in_flight(), Relaxed);
         self.deadline.store((now + ROUND_TIME_MAX).0, Relaxed);
         Some(round.number)
@@ -154,9 +160,7 @@ impl SharedRound {
 
     /// Notes that a scheduler has written its part of round `number`.
     pub(super) fn written(&self, number: u64, has_segment_writes: bool) {
-        if let shortest @ 1.. = self.shortest.load(Relaxed) {
-            self.latency.store(shortest, Relaxed);
-        }
+        self.take_latency(self.shortest.load(Relaxed));
         let mut round = self.locked();
         let is_current = round.number == number;
         round.has_segment_writes |= is_current && has_segment_writes;

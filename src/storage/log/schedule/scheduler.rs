@@ -33,6 +33,9 @@ const SHORT_ROUND_SIZE_MAX: u64 = 8 << 20;
 /// The least write window of a shard.
 const WINDOW_SIZE_MIN: u64 = 128 << 10;
 
+/// A round would take several such writes, so the journal takes all that fits in the window.
+const SLOW_WRITE_TIME: Duration = Duration::from_millis(125);
+
 /// A quiet log writes less in a second than the disk does in this time.
 const QUIET_TIME: Duration = Duration::from_millis(2);
 
@@ -137,6 +140,8 @@ pub(in crate::log) struct Scheduler<L> {
     ripe: VecDeque<Slot>,
     window: u64,
     flying_size: u64,
+    /// The next write to complete has not queued behind another of this shard.
+    was_idle: bool,
     /// The last write took longer than the window is meant to allow.
     is_late: bool,
     /// Since [`Scheduler::take_counts`]: rounds, and kill-safe bytes that waited for one.
@@ -169,6 +174,7 @@ impl<L: Clone> Scheduler<L> {
             ripe: VecDeque::new(),
             window: window / settings.shard_count,
             flying_size: 0,
+            was_idle: false,
             is_late: false,
             counts: [0; 2],
         }
@@ -352,6 +358,7 @@ impl<L: Clone> Scheduler<L> {
         end: Option<Offset>,
         unflushed_max: u64,
     ) {
+        self.was_idle |= self.flying_size == 0;
         self.flying_size += size;
         self.change(slot, |it| it.submit(size, end, unflushed_max));
     }
@@ -366,7 +373,9 @@ impl<L: Clone> Scheduler<L> {
     ) {
         self.flying_size -= bytes.end - bytes.start;
         self.written_size += bytes.end - bytes.start;
-        self.round.write_completed(time);
+        if std::mem::take(&mut self.was_idle) {
+            self.round.write_completed(time);
+        }
         self.is_late = time > 2 * self.window_time();
         self.change(slot, |it| it.complete(bytes.end, is_durable));
     }
@@ -561,10 +570,10 @@ impl<L: Clone> Scheduler<L> {
         } else {
             let in_flight = self.round.in_flight().max(totals.unacknowledged);
             let is_light = now >= self.round.deadline() && in_flight < sizes.light_size();
-            if is_free || is_light || in_flight < sizes.delayed_size(self.round.latency()) {
+            let keeps_up = totals.unacknowledged <= self.window() && !self.is_late;
+            if is_free || is_light || (keeps_up && self.round.latency() >= SLOW_WRITE_TIME) {
                 return Some(Turn::Light);
             }
-            let keeps_up = totals.unacknowledged <= self.window() && !self.is_late;
             if keeps_up && is_large && !sizes.has_slow_flushes() {
                 return Some(Turn::AtOnce);
             }

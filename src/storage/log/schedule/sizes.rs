@@ -115,11 +115,6 @@ impl DiskSizes {
         self.size_in(self.growth_time).max(least)
     }
 
-    /// The same, once the disk's latency has risen far: each sync then takes another slow write.
-    pub(super) fn delayed_size(&self, latency: Duration) -> u64 {
-        self.size_in(latency.saturating_sub(2 * window_time(self.latency)))
-    }
-
     /// Returns how long a round transfers nothing, however large it is.
     pub(super) fn idle_time(&self) -> Duration {
         2 * self.latency + self.flush_time

@@ -12,7 +12,6 @@ use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log::index::entries::NO_TIMESTAMP;
 use crate::log::index::files::IndexFiles;
 use crate::log::log::LogInner;
-use crate::log::removal;
 use crate::log::segment::WRITE_SIZE_MAX;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_state::SegmentState;
@@ -187,17 +186,13 @@ pub(in crate::log) async fn finish_file(log: &LogInner, segment: &Segment) -> Re
     let file = segment
         .open_file()
         .expect("a segment is open until it is sealed");
-    let path = segment_path(&log.path, segment.base_offset, extension::LOG);
     let size = segment.size.get();
-    // Many blocks may have been allocated ahead.
-    let shrunk = removal::shrink(&log.directory, &file, size).await;
-    shrunk.map_err(|error| LogError::io(&path, error))?;
     if file.size() > size {
         let cut = file.set_size(size).await;
-        cut.map_err(|error| LogError::io(&path, error))?;
+        cut.map_err(|error| LogError::io(file.path(), error))?;
     }
     let synced = file.sync_all().await;
-    synced.map_err(|error| LogError::flush(&path, error))
+    synced.map_err(|error| LogError::flush(file.path(), error))
 }
 
 /// Completes both index files of a segment with the entries in memory.
