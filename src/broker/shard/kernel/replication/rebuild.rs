@@ -14,7 +14,8 @@ const MEASURED_TIME: Duration = Duration::from_secs(2);
 const RESPONSE_TIME: Duration = Duration::from_millis(200);
 const RESPONSE_SIZE_MIN: usize = 1 << 20;
 
-/// The paced time quadruples up to this, because the first measurements compete with the startup.
+/// The paced time doubles between these, because the first measurements compete with the startup.
+const PACED_TIME_MIN: Duration = Duration::from_secs(8);
 const PACED_TIME_MAX: Duration = Duration::from_secs(32);
 
 /// Paced copies gain on their leaders at this share of the measured speed.
@@ -113,7 +114,7 @@ impl Rebuild {
                     *self = Rebuild::default();
                     return None;
                 };
-                self.paced_time = (4 * self.paced_time).clamp(MEASURED_TIME, PACED_TIME_MAX);
+                self.paced_time = (2 * self.paced_time).clamp(PACED_TIME_MIN, PACED_TIME_MAX);
                 self.phase = Phase::Paced {
                     until: now + self.paced_time,
                     bytes_per_second,
