@@ -260,8 +260,8 @@ async fn remove(directory: &LogDirectory, removal: Removal) {
     }
 }
 
-/// Truncates a file in steps, until at most one step remains above `size`.
-async fn shrink(directory: &LogDirectory, file: &File, size: u64) -> std::io::Result<()> {
+/// Truncates a file in steps, until at most one step remains.
+async fn shrink(directory: &LogDirectory, file: &File) -> std::io::Result<()> {
     let reactor = directory.reactor();
     let mut left = file.size();
     while !directory.removes_nothing() {
@@ -269,12 +269,12 @@ async fn shrink(directory: &LogDirectory, file: &File, size: u64) -> std::io::Re
         if directory.is_low_on_space() {
             pace = pace.hurried();
         }
-        let step_size = pace.step_size.min(left.saturating_sub(size));
+        let step_size = pace.step_size.min(left);
         if step_size > STEP_SIZE_MIN {
             let metrics = directory.metrics();
             metrics.count(ShardCounter::HurriedRemovalBytes, step_size);
         }
-        if left <= size.saturating_add(pace.step_size) {
+        if left <= pace.step_size {
             break;
         }
         left -= step_size;
@@ -326,7 +326,7 @@ async fn shrink_to_nothing(directory: &LogDirectory, path: &Path) -> std::io::Re
     };
     let file = directory.disk().open(path, options).await?;
     match file.has_one_name()? && matches!(file.release_pages(0).await, Ok(true)) {
-        true => shrink(directory, &file, 0).await,
+        true => shrink(directory, &file).await,
         false => Ok(()),
     }
 }
