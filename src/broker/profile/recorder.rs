@@ -171,8 +171,9 @@ pub(crate) struct Recorder {
     /// Stalls during startup delay no client.
     serving_since: Cell<Monotonic>,
     last_sample: Cell<Sample>,
-    /// The thread's major page faults at that sample.
+    /// The thread's major page faults and its time asleep, at that sample.
     fault_count: Cell<u64>,
+    sleep_time: Cell<Duration>,
     timer_due_at: Cell<Monotonic>,
     active_at: Cell<Monotonic>,
     /// Whether the timer is stopped or slowed down.
@@ -211,6 +212,7 @@ impl Recorder {
             reactor: reactor.clone(),
             metrics,
             fault_count: Cell::new(thread.major_fault_count()),
+            sleep_time: Cell::new(thread.sleep_time()),
             thread,
             timelines,
             owners,
@@ -360,9 +362,10 @@ impl Recorder {
         if time >= NOTABLE_TIME_MIN {
             events.record(Event::new(EventKind::OffCpu, None, now.before(time)..now));
         }
-        let fault_count = self.thread.major_fault_count();
+        let (fault_count, sleep_time) = (self.thread.major_fault_count(), self.thread.sleep_time());
+        let slept = sleep_time - self.sleep_time.replace(sleep_time);
         if self.fault_count.replace(fault_count) < fault_count {
-            let span = before.at.max(now.before(TICK_INTERVAL))..now;
+            let span = now.before(after.blocked_since(before, slept))..now;
             events.record_notable(EventKind::Running, Work::PageFaults, span);
         }
     }

@@ -424,3 +424,20 @@ fn causes_have_one_name_and_future_ones_are_unknown() {
     let future: Cause = serde_json::from_str("\"cosmic_ray\"").unwrap();
     assert_eq!(future, Cause::Unknown);
 }
+
+#[test]
+fn a_page_fault_lasts_only_as_long_as_the_thread_neither_ran_nor_slept() {
+    let sample = |at_ms, on_cpu_ms: u64| {
+        let mut sample = Sample {
+            at: ms(at_ms),
+            ..Sample::default()
+        };
+        sample.thread.on_cpu_ns = Some(on_cpu_ms * 1_000_000);
+        sample
+    };
+    for (ran_ms, slept_ms, blocked_ms) in [(1, 38, 1), (5, 0, 35), (2, 39, 0)] {
+        let slept = Duration::from_millis(slept_ms);
+        let blocked = sample(140, 7 + ran_ms).blocked_since(&sample(100, 7), slept);
+        assert_eq!(blocked, Duration::from_millis(blocked_ms));
+    }
+}

@@ -29,6 +29,13 @@ pub(super) struct Sample {
 }
 
 impl Sample {
+    /// Returns how long the thread neither ran nor `slept` for lack of work.
+    pub(super) fn blocked_since(&self, previous: &Sample, slept: Duration) -> Duration {
+        let on_cpu_ns = |it: &Sample| it.thread.on_cpu_ns.unwrap_or(0);
+        let ran = Duration::from_nanos(on_cpu_ns(self).saturating_sub(on_cpu_ns(previous)));
+        self.at.since(previous.at).saturating_sub(ran + slept)
+    }
+
     /// Sets `stopped_ns`. The shard has had work since `due_at` at the latest.
     pub(super) fn count_stop(&mut self, previous: &Sample, due_at: Monotonic) {
         let awake = |it: &ThreadTimes| it.on_cpu_ns.unwrap_or(0) + it.descheduled_ns.unwrap_or(0);

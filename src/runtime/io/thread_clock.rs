@@ -1,6 +1,7 @@
 //! How a shard's thread has been scheduled.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use ringlog_base::metrics::ShardMetrics;
 use ringlog_base::types::Monotonic;
@@ -61,6 +62,14 @@ impl ThreadClock {
         match self {
             ThreadClock::Uring(_, handle) => handle.take_last_sleep(),
             ThreadClock::Sim(_) => Range::default(),
+        }
+    }
+
+    /// Returns how long the reactor has slept for lack of work.
+    pub fn sleep_time(&self) -> Duration {
+        match self {
+            ThreadClock::Uring(_, handle) => handle.sleep_time(),
+            ThreadClock::Sim(_) => Duration::ZERO,
         }
     }
 

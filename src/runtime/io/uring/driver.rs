@@ -46,6 +46,7 @@ pub(super) struct Driver {
     pub(super) metrics: OnceCell<ShardMetrics>,
     /// The start and the end of the last sleep.
     pub(super) last_sleep: Cell<[Monotonic; 2]>,
+    pub(super) sleep_time: Cell<Duration>,
     postponed: RefCell<Vec<Waker>>,
 }
 
@@ -82,6 +83,7 @@ impl Driver {
             adapts_polling: Cell::new(false),
             metrics: OnceCell::new(),
             last_sleep: Cell::default(),
+            sleep_time: Cell::default(),
             postponed: RefCell::default(),
         }
     }
@@ -163,6 +165,7 @@ impl Driver {
                     .sleep(&self.ring, &mut alarms.other_threads, outside);
                 now = self.now();
                 self.last_sleep.set([polled_at, now]);
+                self.sleep_time.update(|it| it + now.since(polled_at));
             }
             self.timers.fire(now);
             if self.wakes.take_scheduled() {

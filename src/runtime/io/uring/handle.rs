@@ -209,6 +209,10 @@ impl Handle {
         start..end
     }
 
+    pub(in crate::io) fn sleep_time(&self) -> Duration {
+        self.driver().sleep_time.get()
+    }
+
     pub(in crate::io) fn spin_time(&self) -> Duration {
         self.driver().spin_time.get()
     }
