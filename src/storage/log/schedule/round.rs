@@ -15,7 +15,7 @@ use ringlog_runtime::io::SharedNotify;
 pub(super) const ROUND_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A pause lasts at most this fraction of its round, or as long as one more round would idle.
-const PAUSE_DIVISOR: u32 = 3;
+const PAUSE_DIVISOR: u32 = 2;
 
 /// Prompt producers earn this many pauses, so that one late return does not split their requests.
 const PAUSE_COUNT: u8 = 3;
