@@ -33,7 +33,8 @@ const SHORT_ROUND_SIZE_MAX: u64 = 8 << 20;
 /// The least write window of a shard.
 const WINDOW_SIZE_MIN: u64 = 128 << 10;
 
-/// A round would take several such writes, so the journal takes all that fits in the window.
+/// A round would take several such writes, so the journal takes what the bandwidth allows in one.
+/// The window cannot be the limit, because it shrinks after such a round.
 const SLOW_WRITE_TIME: Duration = Duration::from_millis(125);
 
 /// A quiet log writes less in a second than the disk does in this time.
@@ -140,10 +141,10 @@ pub(in crate::log) struct Scheduler<L> {
     ripe: VecDeque<Slot>,
     window: u64,
     flying_size: u64,
-    /// The next write to complete has not queued behind another of this shard.
+    /// The next write to complete had no segment write of this shard before it.
     was_idle: bool,
-    /// The last write took longer than the window is meant to allow.
-    is_late: bool,
+    /// How long the last write took.
+    write_time: Duration,
     /// Since [`Scheduler::take_counts`]: rounds, and kill-safe bytes that waited for one.
     counts: [u64; 2],
 }
@@ -175,7 +176,7 @@ impl<L: Clone> Scheduler<L> {
             window: window / settings.shard_count,
             flying_size: 0,
             was_idle: false,
-            is_late: false,
+            write_time: Duration::ZERO,
             counts: [0; 2],
         }
     }
@@ -376,7 +377,7 @@ impl<L: Clone> Scheduler<L> {
         if std::mem::take(&mut self.was_idle) {
             self.round.write_completed(time);
         }
-        self.is_late = time > 2 * self.window_time();
+        self.write_time = time;
         self.change(slot, |it| it.complete(bytes.end, is_durable));
     }
 
@@ -563,17 +564,20 @@ impl<L: Clone> Scheduler<L> {
         let is_large = totals.waiting >= totals.waiting_logs * self.direct_size();
         // The disk gets only second writes of these bytes, which no round would make cheaper.
         let is_free = totals.unacknowledged == 0 || (self.settings.is_journal_free && !is_large);
-        if self.is_behind() {
-            if is_free {
-                return None;
-            }
-        } else {
+        if is_free {
+            return (!self.is_behind()).then_some(Turn::Light);
+        }
+        if !self.is_behind() {
             let in_flight = self.round.in_flight().max(totals.unacknowledged);
             let is_light = now >= self.round.deadline() && in_flight < sizes.light_size();
-            let keeps_up = totals.unacknowledged <= self.window() && !self.is_late;
-            if is_free || is_light || (keeps_up && self.round.latency() >= SLOW_WRITE_TIME) {
+            let (latency, window_time) = (self.round.latency(), self.window_time());
+            let is_slow = latency >= SLOW_WRITE_TIME && in_flight <= sizes.size_in(latency);
+            // Longer writes have queued, so the bandwidth has fallen and second writes would cost.
+            if is_light || (is_slow && self.write_time <= window_time) {
                 return Some(Turn::Light);
             }
+            let is_late = self.write_time > 2 * window_time;
+            let keeps_up = totals.unacknowledged <= self.window() && !is_late;
             if keeps_up && is_large && !sizes.has_slow_flushes() {
                 return Some(Turn::AtOnce);
             }
@@ -605,11 +609,7 @@ impl<L: Clone> Scheduler<L> {
     /// round of large writes leaves half of the bytes in flight to keep the disk busy meanwhile.
     fn take(&mut self, turn: Turn) -> (Vec<Slot>, u64) {
         let (mut slots, mut size) = (Vec::new(), 0);
-        let half = self
-            .totals
-            .unacknowledged
-            .max(self.totals.waiting)
-            .div_ceil(2);
+        let half = u64::max(self.totals.unacknowledged, self.totals.waiting).div_ceil(2);
         while (turn != Turn::Round || size < half.max(self.large_size(slots.len() as u64)))
             && let Some(Arrival { slot, bytes, .. }) = self.waiting.pop_front()
         {

@@ -77,6 +77,8 @@ struct World {
     is_journal_full: bool,
     /// The shards before it are stalled.
     first_running: usize,
+    /// The least time of a write.
+    latency: Duration,
 }
 
 fn promise(log: usize) -> Safety {
@@ -105,6 +107,7 @@ impl World {
             unflushed_max,
             is_journal_full: false,
             first_running: 0,
+            latency: Duration::ZERO,
         }
     }
 
@@ -191,7 +194,7 @@ impl World {
                 for kept in &mut truth.kept[..=usize::from(is_durable)] {
                     kept.push(bytes.clone());
                 }
-                let time = Duration::from_millis(index as u64);
+                let time = self.latency + Duration::from_millis(index as u64);
                 self.schedulers[truth.shard].completed(truth.slot, bytes, is_durable, time);
             }
             Pending::Commit(bytes) => self.journaled(log, bytes, Safety::PowerLoss),
@@ -342,8 +345,7 @@ proptest! {
     }
 }
 
-#[test]
-fn a_stalled_shard_holds_the_others_back_for_one_round_only() {
+fn cloud_volume() -> World {
     let settings = Settings {
         sizes: DiskSizes::default(),
         route: None,
@@ -353,7 +355,30 @@ fn a_stalled_shard_holds_the_others_back_for_one_round_only() {
         ring_size: 32 << 20,
         is_journal_free: false,
     };
-    let mut world = World::new(settings, 0);
+    World::new(settings, 0)
+}
+
+#[test]
+fn a_slow_disk_journals_what_its_bandwidth_allows_although_a_round_has_shrunk_the_window() {
+    for (size, is_journaled) in [(2 << 20, true), (30 << 20, true), (48 << 20, false)] {
+        let mut world = cloud_volume();
+        world.latency = Duration::from_millis(300);
+        world.step(Step::Append(0, 640 << 10));
+        world.step(Step::Wait(900_000));
+        while !world.pending.is_empty() {
+            world.step(Step::Complete(0));
+        }
+        assert!(world.schedulers[0].window() < 640 << 10);
+        world.step(Step::Wait(900_000));
+        world.step(Step::Append(0, size));
+        let commits = matches!(world.pending[..], [(0, Pending::Commit(_))]);
+        assert_eq!(commits, is_journaled, "{size}");
+    }
+}
+
+#[test]
+fn a_stalled_shard_holds_the_others_back_for_one_round_only() {
+    let mut world = cloud_volume();
     let run_others = |world: &mut World| {
         while let Some(index) = world.pending.iter().position(|it| it.0 != 0) {
             world.step(Step::Complete(index));
