@@ -34,8 +34,8 @@ const SHORT_ROUND_SIZE_MAX: u64 = 8 << 20;
 const WINDOW_SIZE_MIN: u64 = 128 << 10;
 
 /// A round would take several such writes, so the journal takes what the bandwidth allows in one.
-/// The window cannot be the limit, because it shrinks after such a round.
-const SLOW_WRITE_TIME: Duration = Duration::from_millis(125);
+/// A disk of 5 MB/s takes less for the largest write, so it is not mistaken for a slow one.
+const SLOW_WRITE_TIME: Duration = Duration::from_millis(225);
 
 /// A quiet log writes less in a second than the disk does in this time.
 const QUIET_TIME: Duration = Duration::from_millis(2);
@@ -420,8 +420,9 @@ impl<L: Clone> Scheduler<L> {
         {
             if self.written_size > 0 && !time.is_zero() {
                 let factor = self.window_time().div_duration_f64(time);
-                // A round that was in time does not show the disk's limit.
-                let size_min = u64::from(factor >= 1.0) * self.window;
+                // A round that was in time, or waited for slow writes, does not show the bandwidth.
+                let may_shrink = factor < 1.0 && self.round.latency() < SLOW_WRITE_TIME;
+                let size_min = u64::from(!may_shrink) * self.window;
                 self.window = size_min.max((self.written_size as f64 * factor) as u64);
             }
             self.phase = Phase::Syncing;
@@ -570,14 +571,13 @@ impl<L: Clone> Scheduler<L> {
         if !self.is_behind() {
             let in_flight = self.round.in_flight().max(totals.unacknowledged);
             let is_light = now >= self.round.deadline() && in_flight < sizes.light_size();
-            let (latency, window_time) = (self.round.latency(), self.window_time());
+            let is_in_time = self.write_time <= 2 * self.window_time();
+            let latency = self.round.latency();
             let is_slow = latency >= SLOW_WRITE_TIME && in_flight <= sizes.size_in(latency);
-            // Longer writes have queued, so the bandwidth has fallen and second writes would cost.
-            if is_light || (is_slow && self.write_time <= window_time) {
+            if is_light || (is_slow && is_in_time) {
                 return Some(Turn::Light);
             }
-            let is_late = self.write_time > 2 * window_time;
-            let keeps_up = totals.unacknowledged <= self.window() && !is_late;
+            let keeps_up = totals.unacknowledged <= self.window() && is_in_time;
             if keeps_up && is_large && !sizes.has_slow_flushes() {
                 return Some(Turn::AtOnce);
             }

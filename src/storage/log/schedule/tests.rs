@@ -359,16 +359,17 @@ fn cloud_volume() -> World {
 }
 
 #[test]
-fn a_slow_disk_journals_what_its_bandwidth_allows_although_a_round_has_shrunk_the_window() {
+fn a_slow_disk_keeps_its_window_and_journals_what_its_bandwidth_allows() {
     for (size, is_journaled) in [(2 << 20, true), (30 << 20, true), (48 << 20, false)] {
         let mut world = cloud_volume();
         world.latency = Duration::from_millis(300);
+        let window = world.schedulers[0].window();
         world.step(Step::Append(0, 640 << 10));
         world.step(Step::Wait(900_000));
         while !world.pending.is_empty() {
             world.step(Step::Complete(0));
         }
-        assert!(world.schedulers[0].window() < 640 << 10);
+        assert_eq!(world.schedulers[0].window(), window);
         world.step(Step::Wait(900_000));
         world.step(Step::Append(0, size));
         let commits = matches!(world.pending[..], [(0, Pending::Commit(_))]);
