@@ -420,13 +420,18 @@ fn nothing_moves_at_full_speed_if_a_node_is_slightly_slower_or_far_away() {
 #[test]
 fn two_busy_nodes_carry_more_than_they_could_with_a_slow_third() {
     const SLOW_BYTES_PER_SECOND: usize = 1_000_000;
-    let cluster = Cluster::start(0, &[]);
-    (1..=3).for_each(|id| cluster.limit_disk(id, 5_000_000));
-    cluster.limit_disk(cluster.victim, SLOW_BYTES_PER_SECOND as u64);
-    cluster.send(&TOPICS, FULL_SPEED);
-    // The journals are zeroed during their first lap, which takes bandwidth.
-    cluster.rig.sim.run_for(26 * SECOND);
-    assert_eq!(cluster.degraded(cluster.other), [cluster.victim]);
+    let [_, cluster] = [false, true].map(|is_enabled| {
+        let cluster = Cluster::start(0, &[&format!("cluster.degradation.enable={is_enabled}")]);
+        (1..=3).for_each(|id| cluster.limit_disk(id, 5_000_000));
+        cluster.limit_disk(cluster.victim, SLOW_BYTES_PER_SECOND as u64);
+        cluster.send(&TOPICS, FULL_SPEED);
+        cluster.rig.sim.run_for(15 * SECOND);
+        assert_eq!(
+            cluster.degraded(cluster.other).len(),
+            usize::from(is_enabled)
+        );
+        cluster
+    });
     let began = cluster.acknowledgements.borrow().len();
     cluster.rig.sim.run_for(4 * SECOND);
     let rate = (cluster.acknowledgements.borrow().len() - began) * FULL_SPEED.size / 4;
