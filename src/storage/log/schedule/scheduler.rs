@@ -145,8 +145,8 @@ pub(in crate::log) struct Scheduler<L> {
     was_idle: bool,
     /// How long the last write took.
     write_time: Duration,
-    /// Since [`Scheduler::take_counts`]: rounds, and kill-safe bytes that waited for one.
-    counts: [u64; 2],
+    /// What [`Scheduler::take_counts`] returns next.
+    counts: [u64; 3],
 }
 
 impl<L: Clone> Scheduler<L> {
@@ -177,7 +177,7 @@ impl<L: Clone> Scheduler<L> {
             flying_size: 0,
             was_idle: false,
             write_time: Duration::ZERO,
-            counts: [0; 2],
+            counts: [0; 3],
         }
     }
 
@@ -270,6 +270,7 @@ impl<L: Clone> Scheduler<L> {
     /// Notes a batch that ends before `end`.
     pub(in crate::log) fn append(&mut self, slot: Slot, size: u64, end: Offset, now: Monotonic) {
         self.count(slot, |it| it.append(size, end));
+        self.counts[2] += size;
         let quiet_rate = (self.settings.sizes.size_in(QUIET_TIME)).clamp(1, OPERATION_SIZE_MAX);
         let entry = self.entry(slot);
         let lead = entry.paced_until.since(now);
@@ -692,8 +693,8 @@ impl<L: Clone> Scheduler<L> {
         u64::from(self.is_behind() || is_crowded) * size
     }
 
-    /// Returns the rounds, and the kill-safe bytes that waited for one, since the last call.
-    pub(in crate::log) fn take_counts(&mut self) -> [u64; 2] {
+    /// Returns and resets the rounds, the kill-safe bytes that waited for one, and all bytes.
+    pub(in crate::log) fn take_counts(&mut self) -> [u64; 3] {
         std::mem::take(&mut self.counts)
     }
 }

@@ -1,6 +1,6 @@
 //! Tells the scheduler of a log directory what happens, and runs the task that asks it for orders.
 
-use std::cell::{Cell, Ref, RefCell};
+use std::cell::{Ref, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,9 +27,6 @@ pub(in crate::log) struct Scheduling {
     pub(in crate::log) changed: Notify,
     disk: SmallWrites,
     pub(in crate::log) sizes: DiskSizes,
-    /// The bytes that were appended since the last report to the gauges, and its time.
-    pub(super) unreported_size: Cell<u64>,
-    reported_at: Cell<Monotonic>,
 }
 
 impl Scheduling {
@@ -54,8 +51,6 @@ impl Scheduling {
             changed: Notify::new(),
             disk,
             sizes,
-            unreported_size: Cell::new(0),
-            reported_at: Cell::default(),
         }
     }
 }
@@ -93,10 +88,9 @@ impl LogDirectory {
     #[doc(hidden)]
     pub fn report_traffic(&self) {
         let (scheduling, now) = (self.scheduling(), self.reactor().recent());
-        let (transfers, size) = (self.disk().take_transfers(), &scheduling.unreported_size);
-        scheduling.disk.count(transfers, size.take(), now);
-        scheduling.reported_at.set(now);
-        let [round_count, paced_size] = scheduling.scheduler.borrow_mut().take_counts();
+        let [round_count, paced_size, size] = scheduling.scheduler.borrow_mut().take_counts();
+        let transfers = self.disk().take_transfers();
+        scheduling.disk.count(transfers, size, now);
         self.metrics().count(ShardCounter::DiskRounds, round_count);
         (0..round_count).for_each(|_| self.landmarks().count_path(|| WritePath::Round));
         (self.metrics()).count(ShardCounter::JournalPacedBytes, paced_size);
@@ -106,6 +100,7 @@ impl LogDirectory {
 /// Carries out the scheduler's orders until the directory stops or fails.
 pub(in crate::log) async fn run(directory: LogDirectory) {
     let (scheduling, reactor) = (directory.scheduling(), directory.reactor());
+    let mut reported_at = Monotonic(0);
     while !directory.is_stopped() {
         let now = reactor.now();
         while !directory.has_failed()
@@ -121,7 +116,8 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
         }
         let changed = scheduling.changed.notified();
         directory.tail_budget().evict();
-        if now.since(scheduling.reported_at.get()) >= SAMPLE_TIME / 10 {
+        if now.since(reported_at) >= SAMPLE_TIME / 10 {
+            reported_at = now;
             directory.report_traffic();
         }
         let alarm = directory.scheduler().alarm();

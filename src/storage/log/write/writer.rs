@@ -47,7 +47,6 @@ struct Write {
 /// Tells the scheduler of a batch that is now the last of the tail.
 pub(in crate::log) fn appended(log: &LogInner, size: u64, offsets: Range<Offset>) {
     let (directory, before) = (&log.directory, log.ends().appended);
-    (directory.scheduling().unreported_size).update(|it| it + size);
     directory.schedule(|it| it.append(log.slot, size, offsets.end, log.reactor.recent()));
     // Replay could not tell a gap from a lost batch.
     let follows_gap = offsets.start != before.end;
