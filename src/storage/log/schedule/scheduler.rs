@@ -567,7 +567,9 @@ impl<L: Clone> Scheduler<L> {
         // The disk gets only second writes of these bytes, which no round would make cheaper.
         let is_free = totals.unacknowledged == 0 || (self.settings.is_journal_free && !is_large);
         if is_free {
-            return (!self.is_behind()).then_some(Turn::Light);
+            // Quiet logs cannot pass a queue of commits, so the excess waits here.
+            let keeps_up = totals.unacknowledged <= totals.waiting + self.window();
+            return (keeps_up && !self.is_behind()).then_some(Turn::Light);
         }
         if !self.is_behind() {
             let in_flight = self.round.in_flight().max(totals.unacknowledged);

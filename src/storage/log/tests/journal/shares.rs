@@ -311,9 +311,9 @@ fn a_fixed_route_has_no_rounds_and_writes_a_keyed_load_twice() {
     assert!((40..55).contains(&percent), "{percent} %");
 }
 
-#[test]
-fn a_quiet_log_passes_the_rounds_of_eight_producers() {
-    let (percent, waits) = on_disk(GP3, Journals::default(), async |rig| {
+/// Returns the busy logs' percentage of the bandwidth, and a quiet log's waits in milliseconds.
+fn quiet_beside_eight_producers(journals: Journals) -> (u64, Vec<u128>) {
+    on_disk(GP3, journals, async |rig| {
         let quiet = rig.open(KEYED_8.log_count, true).await;
         rig.produce(KEYED_8).await;
         rig.reactor.sleep(Duration::from_millis(1500)).await;
@@ -331,9 +331,23 @@ fn a_quiet_log_passes_the_rounds_of_eight_producers() {
             waits
         };
         futures_lite::future::zip(rig.percent(GP3, 0..1500), asking).await
-    });
+    })
+}
+
+#[test]
+fn a_quiet_log_passes_the_rounds_of_eight_producers() {
+    let (percent, waits) = quiet_beside_eight_producers(Journals::default());
     assert!(percent >= 90, "{percent} %");
     assert!(waits.iter().all(|it| *it <= 40), "{waits:?}");
+}
+
+#[test]
+fn eight_producers_leave_no_queue_on_a_journal_disk() {
+    let mut journals = Journals::default();
+    journals.parent = Some(FOLDER_PARENT.into());
+    let (percent, waits) = quiet_beside_eight_producers(journals);
+    assert!(percent >= 90, "{percent} %");
+    assert!(waits.iter().all(|it| *it <= 20), "{waits:?}");
 }
 
 #[test]
