@@ -55,7 +55,8 @@ SEE_ABOVE = "See above"
 DRIVE_METHOD = (
     "Figures are MB/s of acknowledged records on XFS, with two shards. Kafka with a flush has "
     "`flush.messages=1`, and 16 MiB producer buffers in `keyed-8`. Drives marked † ran in slow "
-    "time, which hides CPU time; Kafka with a flush needs that only on the server NVMe."
+    "time, which hides CPU time; Kafka with a flush needs that only on the server NVMe. A ratio "
+    "without a range is of one run."
 )
 VOLUME_METHOD = (
     "Further loads on the cloud volume have one producer, or four with 1,000 partitions or three "
@@ -212,12 +213,18 @@ def latency_sentence(runs: Runs) -> str:
     )
 
 
+def setup_text(it: Load) -> str:
+    shards = f", {it.shards} shards" * (it.shards != Load._field_defaults["shards"])
+    journal = ", journal on another disk" * (it.journal == "second")
+    return f"{it.disk}, {it.file_system}{shards}{journal}"
+
+
 def flaws_text(runs: Runs) -> str:
     """Lists the invalid runs whose figures the tables include."""
     lines = [
         paragraph(
-            f"- `{case['row']}` on {BROKERS[case['broker']]} ({case['disk']}, "
-            f"{case['file_system']}), round {case['round']}: {reason}",
+            f"- `{case['row']}` on {BROKERS[case['broker']]} ({setup_text(load_of(case))}), "
+            f"round {case['round']}: {reason}",
             indent="  ",
         )
         for case, figures in ((it["case"], it["figures"]) for it in runs)

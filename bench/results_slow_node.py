@@ -12,7 +12,8 @@ ROW = "disk-300ms"
 METHOD = (
     "One of three cloud volumes takes 300 ms per operation for 16 s, once for each broker. Each "
     "figure is the worst of four clients, and counts from when a record was due. The last starts "
-    "2 s after the node has left every ISR, or 2 s after the fault."
+    "2 s after the node has left every ISR, or 2 s after the fault. Without a flush, Kafka "
+    "acknowledges from the page cache, which holds this load for the whole time."
 )
 
 
@@ -35,27 +36,28 @@ def clients_of(outcomes: list[Json]) -> Clients:
     return {it: by_broker[it]["clients"] for it in BROKERS}
 
 
+def worst(own: dict[str, Json]) -> list[float]:
+    """Returns the highest healthy p99, longest wait and p99 afterwards of a broker's clients."""
+    figures = [
+        (it["healthy"]["p99_ms"], it["longest_latency_s"], it["after"]["p99_ms"])
+        for it in own.values()
+    ]
+    return [max(it) for it in zip(*figures, strict=True)]
+
+
 def table(clients: Clients) -> str:
     lines = [["Broker", "Healthy p99 (ms)", "Longest wait (s)", "p99 afterwards (ms)"]]
-    for broker, title in BROKERS.items():
-        figures = [
-            (it["healthy"]["p99_ms"], it["longest_latency_s"], it["after"]["p99_ms"])
-            for it in clients[broker].values()
-        ]
-        lines.append([title, *(number(max(it)) for it in zip(*figures, strict=True))])
+    lines += [[title, *map(number, worst(clients[it]))] for it, title in BROKERS.items()]
     return markdown(lines)
 
 
 def sentence(clients: Clients) -> str:
-    """States the figures of each broker's worst client."""
-    waits, factors = {}, {}
+    texts = {}
     for broker, own in clients.items():
-        factor = max(it["after"]["p99_ms"] / it["healthy"]["p99_ms"] for it in own.values())
-        factors[broker] = f"{factor:.{0 if factor >= 10 else 1}f} times"
-        waits[broker] = f"{max(it['longest_latency_s'] for it in own.values()):.1f} s"
+        _, wait, p99 = worst(own)
+        texts[broker] = f"{wait:.1f} s and {p99:,.0f} ms"
     return (
-        f"when one node of three gets a 300 ms disk, Ringlog's clients wait up to "
-        f"{waits['ringlog']} and then have up to {factors['ringlog']} their usual p99, against "
-        f"{waits['kafka']} and {factors['kafka']} for Kafka without a flush, and "
-        f"{waits['kafka-flush']} and {factors['kafka-flush']} with one."
+        f"when one node of three gets a 300 ms disk, the longest wait and the p99 afterwards are "
+        f"{texts['ringlog']} for Ringlog, {texts['kafka']} for Kafka without a flush, and "
+        f"{texts['kafka-flush']} for Kafka with one."
     )

@@ -23,8 +23,8 @@ def number(value: float) -> str:
 def ratio(ratios: Json, *, is_higher_better: bool) -> str:
     """Returns the median and the range, in bold if the median favours Kafka."""
     median = round(ratios["median"], 2)
-    ends = "one run" if ratios["count"] == 1 else f"{ratios['min']:.2f}–{ratios['max']:.2f}"
-    text = f"{median:.2f} ({ends})"
+    ends = "" if ratios["count"] == 1 else f" ({ratios['min']:.2f}–{ratios['max']:.2f})"
+    text = f"{median:.2f}{ends}"
     is_loss = median < 1 if is_higher_better else median > 1
     return f"**{text}**" if is_loss else text
 

@@ -207,7 +207,7 @@ class Headlines(unittest.TestCase):
         self.assertIn("higher (overloaded against 2.0 ms) at half", lead(rows(2), behind))
 
     def test_the_lead_has_the_worst_client_of_each_broker_beside_a_slow_node(self):
-        pattern = "1.5 s and .* 1.2 times .* 0.1 s and 1.0 times .* 20.0 s and 200 times with one"
+        pattern = "1.5 s and 12 ms for Ringlog, 0.1 s and 10 ms for .* 20.0 s and 2,000 ms for"
         self.assertRegex(lead(rows(2)), pattern)
 
 
@@ -315,7 +315,7 @@ class EmulatedDisks(unittest.TestCase):
 
     def test_a_loss_is_bold_and_one_run_has_no_range(self):
         text = disks.drive_table(usual_runs())
-        self.assertIn("| 100 | 125 | **0.80 (one run)** | 20.0 | 5.00 (one run) |", text)
+        self.assertIn("| 100 | 125 | **0.80** | 20.0 | 5.00 |", text)
 
     def test_a_broker_that_does_not_keep_up_has_no_latency(self):
         self.assertIn("| p99 | 8.00 | **2.00** |", disks.latency_table(usual_runs()))
@@ -333,6 +333,8 @@ class EmulatedDisks(unittest.TestCase):
         flawed = usual_runs()
         flawed[1]["figures"]["invalid"] = ["steal time"]
         self.assertIn("no flush (gp3, xfs), round 1: steal time", disks.flaws_text(flawed))
+        flawed[1]["case"] |= {"shards": 8, "journal": "second"}
+        self.assertIn("(gp3, xfs, 8 shards, journal on another disk)", disks.flaws_text(flawed))
 
 
 if __name__ == "__main__":
