@@ -20,6 +20,7 @@ const STEP_TIME_MAX: Duration = Duration::from_millis(500);
 /// Positions in one ring.
 ///
 /// **Invariant:** `start <= head <= min(prepared, start + size)`.
+#[derive(Default)]
 pub(super) struct RingSpace {
     size: Cell<u64>,
     /// The bytes at the ring's beginning that have blocks.
@@ -39,13 +40,8 @@ impl RingSpace {
         assert_eq!(size, align_down(size), "a ring has whole units");
         RingSpace {
             size: Cell::new(size),
-            allocated_size: Cell::new(0),
-            start: Cell::new(0),
-            head: Cell::new(0),
-            prepared: Cell::new(0),
-            is_preparing: Cell::new(false),
             step: Cell::new(align_up(size / STEP_DIVISOR_MAX)),
-            began_and_ended_at: Cell::default(),
+            ..RingSpace::default()
         }
     }
 

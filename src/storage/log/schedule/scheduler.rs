@@ -397,9 +397,8 @@ impl<L: Clone> Scheduler<L> {
     }
 
     /// Takes its bytes out of the load of the disk. It is not asked again.
-    pub(in crate::log) fn close(&mut self, now: Monotonic) {
-        self.round
-            .publish(std::mem::take(&mut self.published), 0, now);
+    pub(in crate::log) fn close(&self, now: Monotonic) {
+        self.round.publish(self.published, 0, now);
     }
 
     fn advance_round(&mut self, now: Monotonic) {

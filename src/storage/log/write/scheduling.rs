@@ -25,8 +25,7 @@ type LogScheduler = Scheduler<Weak<LogInner>>;
 pub(in crate::log) struct Scheduling {
     scheduler: RefCell<LogScheduler>,
     pub(in crate::log) changed: Notify,
-    disk: SmallWrites,
-    pub(in crate::log) sizes: DiskSizes,
+    pub(in crate::log) disk: SmallWrites,
 }
 
 impl Scheduling {
@@ -50,7 +49,6 @@ impl Scheduling {
             scheduler: RefCell::new(Scheduler::new(settings, Arc::clone(&disk.round))),
             changed: Notify::new(),
             disk,
-            sizes,
         }
     }
 }

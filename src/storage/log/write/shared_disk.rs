@@ -17,7 +17,7 @@ pub(super) const SAMPLE_TIME: Duration = Duration::from_millis(500);
 pub struct SmallWrites {
     pub(super) round: Arc<SharedRound>,
     /// Set by the first directory that opens.
-    pub(super) sizes: Arc<OnceLock<DiskSizes>>,
+    pub(in crate::log) sizes: Arc<OnceLock<DiskSizes>>,
     sample: Arc<Mutex<Sample>>,
 }
 
