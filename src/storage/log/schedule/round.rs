@@ -23,14 +23,16 @@ const PAUSE_COUNT: u8 = 3;
 /// The producers count as back when all but this fraction of their bytes are in flight again.
 const MISSING_DIVISOR: u64 = 16;
 
+/// The rest may be on its way to other shards, so the pause lasts this fraction of the round more.
+const LATE_DIVISOR: u32 = 64;
+
 #[derive(Clone, Copy, Default, Debug)]
 enum Phase {
+    /// Until the deadline, it pauses for the producers that the round has acknowledged.
     #[default]
-    Idle,
+    Ended,
     /// It counts the schedulers that have not written, and not acknowledged, their part.
     Running { writing: usize, unsettled: usize },
-    /// It waits for the producers that the round has acknowledged.
-    Paused,
 }
 
 #[derive(Default, Debug)]
@@ -128,9 +130,10 @@ impl SharedRound {
         if now < round.prompt_until {
             round.pauses_left = PAUSE_COUNT;
         }
-        if let Phase::Paused = round.phase {
-            round.phase = Phase::Idle;
-            self.deadline.store(0, Relaxed);
+        if let Phase::Ended = round.phase {
+            let late_until = now + now.since(round.began_at) / LATE_DIVISOR;
+            let deadline = u64::from(total < self.peak.load(Relaxed)) * late_until.0;
+            self.deadline.fetch_min(deadline, Relaxed);
             self.announce(round);
         }
     }
@@ -145,8 +148,8 @@ impl SharedRound {
                 (*writing, *unsettled) = (*writing + 1, *unsettled + 1);
                 return Some(round.number);
             }
-            Phase::Running { writing: 0, .. } | Phase::Paused if is_large => {}
-            Phase::Running { .. } | Phase::Paused | Phase::Idle => return None,
+            Phase::Running { writing: 0, .. } | Phase::Ended if is_large => {}
+            Phase::Running { .. } | Phase::Ended => return None,
         }
         let (writing, unsettled) = (1, 1);
         round.phase = Phase::Running { writing, unsettled };
@@ -198,7 +201,7 @@ impl SharedRound {
         round.prompt_until = now + (now.since(round.began_at) / PAUSE_DIVISOR).max(idle_time);
         let pauses = round.has_segment_writes && round.pauses_left > 0 && expected > 0;
         round.pauses_left = round.pauses_left.saturating_sub(1);
-        round.phase = if pauses { Phase::Paused } else { Phase::Idle };
+        round.phase = Phase::Ended;
         let deadline = if pauses { round.prompt_until.0 } else { 0 };
         self.deadline.store(deadline, Relaxed);
         self.announce(round);

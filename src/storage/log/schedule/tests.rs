@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use ringlog_base::types::{Monotonic, Offset};
 
-use super::round::ROUND_TIME_MAX;
+use super::round::{ROUND_TIME_MAX, SharedRound};
 use super::*;
 use crate::log::segment::{WRITE_SIZE_MAX, align_down, align_up};
 
@@ -400,4 +400,28 @@ fn a_stalled_shard_holds_the_others_back_for_one_round_only() {
         append(&mut world, 1);
         world.ask();
     }
+}
+
+#[test]
+fn a_pause_lets_the_last_request_reach_all_its_shards() {
+    let at = |micros| Monotonic(0) + Duration::from_micros(micros);
+    // After rounds of 64 ms, the producers are back with this many of their 4,000 bytes.
+    let paused = |back_size| {
+        let round = SharedRound::default();
+        round.publish(0, 4000, at(0));
+        for (last, began, size) in [(0, 0, 4000), (1, 64_000, back_size)] {
+            let number = round.join(at(began), last, false).unwrap();
+            round.written(number, true);
+            round.publish(4000, 0, at(began + 64_000));
+            round.settled(number, at(began + 64_000), Duration::ZERO);
+            round.publish(0, size, at(began + 64_000));
+        }
+        round
+    };
+    for (back_size, resumes_at) in [(3000, 160_000), (3900, 129_000)] {
+        let round = paused(back_size);
+        assert_eq!(round.join(at(resumes_at - 1), 2, false), None);
+        assert_eq!(round.join(at(resumes_at), 2, false), Some(3));
+    }
+    assert_eq!(paused(4000).join(at(128_000), 2, false), Some(3));
 }
