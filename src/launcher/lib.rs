@@ -2,4 +2,6 @@
 //!
 //! This crate is internal. Programs use `ringlog` or `ringlog-client`, whose paths are stable.
 
+use workspace_hack as _;
+
 pub mod cli;

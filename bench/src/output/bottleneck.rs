@@ -77,7 +77,7 @@ fn load(report: &ProduceReport) -> Load {
     Load {
         gauges,
         disk,
-        in_flight: Some(in_flight).filter(|_| report.settings.acks != "0"),
+        in_flight: (report.settings.acks != "0").then_some(in_flight),
     }
 }
 

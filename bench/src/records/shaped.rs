@@ -24,8 +24,8 @@ const CALIBRATION_STEP_COUNT: usize = 4;
 
 static RANDOM: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let (mut bytes, mut state) = (vec![0; RANDOM_SIZE], 0x9e37_79b9_7f4a_7c15);
-    for word in bytes.chunks_exact_mut(8) {
-        word.copy_from_slice(&next_random(&mut state).to_le_bytes());
+    for word in bytes.as_chunks_mut().0 {
+        *word = next_random(&mut state).to_le_bytes();
     }
     bytes
 });

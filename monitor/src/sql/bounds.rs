@@ -57,7 +57,7 @@ impl Bounds {
     pub(super) fn new(plan: &str, values: &Filters<'_>) -> Bounds {
         let all = || i64::MIN..=i64::MAX;
         let (mut partition, mut offset, mut timestamp) = (all(), all(), all());
-        for (step, value) in plan.as_bytes().chunks_exact(2).zip(values.iter()) {
+        for (step, value) in plan.as_bytes().as_chunks::<2>().0.iter().zip(values.iter()) {
             let (column, operator) = (i32::from(step[0] - b'0'), step[1]);
             match (column, value) {
                 (PARTITION, ValueRef::Integer(value)) => narrow(&mut partition, operator, value),

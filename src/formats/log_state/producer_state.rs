@@ -461,7 +461,7 @@ impl ProducerState {
             return Err(FormatError::Truncated("the producers"));
         }
         let mut state = ProducerState::default();
-        for entry in entries.chunks_exact(SNAPSHOT_ENTRY_SIZE) {
+        for entry in entries.as_chunks::<SNAPSHOT_ENTRY_SIZE>().0 {
             state.insert(decode_entry(entry, &state));
         }
         Ok(state)

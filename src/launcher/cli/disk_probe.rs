@@ -44,11 +44,11 @@ pub async fn open(reactor: &Reactor, path: &Path) -> Result<File> {
 pub fn filled(disk: &Disk, size: usize) -> WriteBuffer {
     let mut buffer = disk.buffer(size);
     let mut random = 0x9e37_79b9_7f4a_7c15_u64;
-    for word in buffer.as_mut_slice().chunks_exact_mut(8) {
+    for word in buffer.as_mut_slice().as_chunks_mut().0 {
         random ^= random << 13;
         random ^= random >> 7;
         random ^= random << 17;
-        word.copy_from_slice(&random.to_be_bytes());
+        *word = random.to_be_bytes();
     }
     buffer
 }

@@ -66,7 +66,7 @@ impl Leadership {
         let (policy, log) = (self.policy().ok()?, self.replica.log());
         let manifest = (self.session.confirmed()).filter(|_| policy.config.is_enabled)?;
         let now = self.core.expiry_time();
-        let limits = Some(policy.local).filter(|_| !policy.config.is_copy_disabled);
+        let limits = (!policy.config.is_copy_disabled).then_some(policy.local);
         if let Some((limits, time)) = limits.zip(now) {
             log.roll_if_idle(time, |appended_at| limits.is_too_old(appended_at, now));
         }

@@ -54,14 +54,12 @@ pub fn murmur2(data: &[u8]) -> i32 {
     const MULTIPLIER: u32 = 0x5bd1_e995;
     const SHIFT: u32 = 24;
     let mut hash = SEED ^ data.len() as u32;
-    let mut words = data.chunks_exact(4);
-    for word in &mut words {
-        let word = u32::from_le_bytes(word.try_into().expect("four bytes"));
-        let mut mixed = word.wrapping_mul(MULTIPLIER);
+    let (words, tail) = data.as_chunks();
+    for &word in words {
+        let mut mixed = u32::from_le_bytes(word).wrapping_mul(MULTIPLIER);
         mixed ^= mixed >> SHIFT;
         hash = hash.wrapping_mul(MULTIPLIER) ^ mixed.wrapping_mul(MULTIPLIER);
     }
-    let tail = words.remainder();
     if !tail.is_empty() {
         for (index, &byte) in tail.iter().enumerate() {
             hash ^= u32::from(byte) << (8 * index);

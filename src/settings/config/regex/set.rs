@@ -16,7 +16,12 @@ impl Set {
     /// Builds a set from the first and the last character of each range, as in `"azAZ"`.
     pub(super) fn of(bounds: &str) -> Set {
         let bounds: Vec<u32> = bounds.chars().map(u32::from).collect();
-        Set(bounds.chunks_exact(2).map(|it| (it[0], it[1])).collect())
+        Set(bounds
+            .as_chunks()
+            .0
+            .iter()
+            .map(|&[first, last]| (first, last))
+            .collect())
     }
 
     /// Returns the ASCII class with this lowercase POSIX name.

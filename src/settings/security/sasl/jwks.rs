@@ -3,10 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use jsonwebtoken::{Algorithm, DecodingKey};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::signature::RsaPublicKeyComponents;
 use serde_json::Value;
 
 use super::endpoint::{EndpointError, Location};
+use super::jwa::{Algorithm, PublicKey};
 use super::jwt::{Jwt, Object, TokenError, decode_base64, text};
 use super::mechanism::Settings;
 use super::outcome::excerpt;
@@ -49,7 +52,7 @@ pub(super) enum KeySetError {
 struct Key {
     id: Option<String>,
     algorithms: Vec<Algorithm>,
-    public: DecodingKey,
+    public: PublicKey,
 }
 
 impl Key {
@@ -64,7 +67,7 @@ impl Key {
         let point = |size| {
             let (x, y) = (number("x")?, number("y")?);
             let point = [&[4][..], &x, &y].concat();
-            (x.len() == size && y.len() == size).then(|| DecodingKey::from_ec_der(&point))
+            (x.len() == size && y.len() == size).then_some(PublicKey::Point(point))
         };
         let (algorithms, public) = match (text(jwk, "kty")?, text(jwk, "crv")) {
             ("RSA", _) => (RSA_ALGORITHMS, rsa_key(&number("n")?, &number("e")?)?),
@@ -72,13 +75,13 @@ impl Key {
             ("EC", Some("P-384")) => (&[Algorithm::ES384][..], point(48)?),
             ("OKP", Some("Ed25519")) => {
                 let x = number("x").filter(|x| x.len() == 32)?;
-                (&[Algorithm::EdDSA][..], DecodingKey::from_ed_der(&x))
+                (&[Algorithm::EdDSA][..], PublicKey::Point(x))
             }
             _ => return None,
         };
         let mut algorithms = algorithms.to_vec();
         if let Some(name) = text(jwk, "alg") {
-            let only: Algorithm = name.parse().ok()?;
+            let only = Algorithm::parse(name)?;
             algorithms.retain(|algorithm| *algorithm == only);
         }
         (!algorithms.is_empty()).then(|| Key {
@@ -89,10 +92,13 @@ impl Key {
     }
 }
 
-fn rsa_key(modulus: &[u8], exponent: &[u8]) -> Option<DecodingKey> {
+fn rsa_key(modulus: &[u8], exponent: &[u8]) -> Option<PublicKey> {
     // Some providers encode Java's signed integers, whose leading zero `ring` rejects.
     let modulus = modulus.strip_prefix(&[0]).unwrap_or(modulus);
-    let key = DecodingKey::from_rsa_raw_components(modulus, exponent);
+    let key = PublicKey::Rsa(RsaPublicKeyComponents {
+        n: modulus.to_vec(),
+        e: exponent.to_vec(),
+    });
     (256..=1024).contains(&modulus.len()).then_some(key)
 }
 
@@ -121,12 +127,10 @@ impl KeySet {
                 key_id: excerpt(token.key_id.as_deref().unwrap_or_default()),
             });
         }
-        let (signature, signed) = (token.signature, token.signed.as_bytes());
-        let is_valid = candidates.any(|key| {
-            jsonwebtoken::crypto::verify(signature, signed, &key.public, token.algorithm)
-                .unwrap_or(false)
-        });
-        match is_valid {
+        let signature = URL_SAFE_NO_PAD.decode(token.signature);
+        let signature = signature.map_err(|_| TokenError::InvalidSignature)?;
+        let signed = token.signed.as_bytes();
+        match candidates.any(|key| key.public.verifies(token.algorithm, signed, &signature)) {
             true => Ok(()),
             false => Err(TokenError::InvalidSignature),
         }

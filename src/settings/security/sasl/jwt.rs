@@ -2,9 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::Algorithm;
 use serde_json::{Map, Value};
 
+use super::jwa::Algorithm;
 use super::mechanism::Settings;
 use super::outcome::excerpt;
 use crate::security::SecurityError;
@@ -76,8 +76,7 @@ impl<'a> Jwt<'a> {
         if header.contains_key("crit") {
             return Err(TokenError::CriticalExtension);
         }
-        // With HMAC, anyone could sign a token by using the public key as the secret.
-        let algorithm = name.parse().ok().filter(|_| !name.starts_with("HS"));
+        let algorithm = Algorithm::parse(name);
         let algorithm = algorithm.ok_or_else(|| TokenError::Algorithm(excerpt(name)))?;
         Ok(Jwt {
             algorithm,

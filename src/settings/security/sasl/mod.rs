@@ -8,6 +8,7 @@ mod client;
 mod endpoint;
 mod fuzzing;
 mod jaas;
+mod jwa;
 mod jwks;
 mod jwt;
 mod kerberos;

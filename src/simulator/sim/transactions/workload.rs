@@ -10,7 +10,7 @@ use ringlog_base::types::KafkaErrorCode;
 use ringlog_runtime::io::Reactor;
 
 use super::link::{Link, TIMEOUT_MS};
-use super::plan::{ID_COUNT, Topic};
+use super::plan::Topic;
 use super::world::World;
 use super::{producer, reader, worker};
 use crate::sim::wire::{text, topic_name};
@@ -28,9 +28,9 @@ pub(in crate::sim) async fn run_workload(reactor: Reactor, world: Rc<World>) {
         create_topic(link(), topic).await;
     }
     let mut tasks = vec![reactor.spawn(producer::run_plain(link()))];
-    for id in 0..ID_COUNT {
+    for (id, &has_rival) in world.plan.has_rival.iter().enumerate() {
         tasks.push(reactor.spawn(producer::run(link(), id)));
-        if world.plan.has_rival[id] {
+        if has_rival {
             tasks.push(reactor.spawn(producer::run_rival(link(), id)));
         }
     }

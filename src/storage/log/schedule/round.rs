@@ -111,7 +111,7 @@ impl SharedRound {
         let time = time.as_nanos() as u64;
         let lower = |known: u64| (known == 0 || time < known).then_some(time);
         for known in [&self.shortest, &self.latency] {
-            let _ = known.fetch_update(Relaxed, Relaxed, lower);
+            let _ = known.try_update(Relaxed, Relaxed, lower);
         }
     }
 

@@ -221,7 +221,7 @@ impl SpaceBudget {
         let limit = self.0.limit.load(Relaxed).saturating_sub(margin);
         let add = |claimed: u64| Some(claimed + size).filter(|&sum| sum <= limit);
         let claimed = &self.0.claims.0.claimed;
-        let is_claimed = claimed.fetch_update(Relaxed, Relaxed, add).is_ok();
+        let is_claimed = claimed.try_update(Relaxed, Relaxed, add).is_ok();
         self.0.claims.0.report_growth();
         is_claimed
     }

@@ -488,8 +488,8 @@ fn a_power_cut_at_any_step_of_a_large_checkpoint_keeps_all_producers() {
                 (0..200).for_each(|id| append_of(&reactor, &log, first_batch(id)));
                 log.flush_all().await.unwrap();
                 // The first checkpoint replaces the file, and the others overwrite its slots.
-                for count in 1.. {
-                    done_count.set(count);
+                loop {
+                    done_count.update(|count| count + 1);
                     checkpoint::make(&log.inner).await.unwrap();
                 }
             }

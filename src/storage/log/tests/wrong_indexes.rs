@@ -61,9 +61,8 @@ fn is_restored(sim: &Simulation, extension: &str, valid: Vec<u8>) -> bool {
 
 /// Moves all positions, as in the index of another version of the segment.
 fn shift_positions(index: &mut [u8], shift: u32) {
-    for position in index.chunks_exact_mut(4).skip(1).step_by(2) {
-        let moved = u32::from_be_bytes(position.try_into().unwrap()) + shift;
-        position.copy_from_slice(&moved.to_be_bytes());
+    for position in index.as_chunks_mut().0.iter_mut().skip(1).step_by(2) {
+        *position = (u32::from_be_bytes(*position) + shift).to_be_bytes();
     }
 }
 

@@ -177,7 +177,9 @@ impl Attempt<'_> {
         let bucket = &self.client.bucket;
         let mut action = bucket.delete_objects(Some(self.credentials), objects.iter());
         action.set_quiet(true);
-        let (body, md5) = action.clone().body_with_md5();
+        let body = action.clone().body_with_md5();
+        let (body, md5) =
+            body.map_err(|it| rejected(format!("a key is not valid in XML: {it}")))?;
         let response = self.send(action, [("content-md5", &*md5)], &[body.into()])?;
         if response.status() != 200 {
             let error = error_response(response);
