@@ -33,7 +33,7 @@ def install(client: str) -> list[str]:
     if client == "java":
         subprocess.check_output([HERE.parent / "tests/compat/install", "java"])
         if not shutil.which("javac"):
-            raise RunError("the Java rows need a JDK, such as Debian's openjdk-17-jdk-headless")
+            raise RunError("the Java rows need JDK 25")
         return [*JAVA, "-cp", f"{HERE.parent}/target/compat/java/*", f"{HERE}/disks_java.java"]
     try:
         return [str(build(HERE / "disks_rdkafka.c", "-lrdkafka"))]

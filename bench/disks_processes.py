@@ -149,7 +149,7 @@ class Process:
 class Broker(NodeProcess):
     """A node that runs on its site's clock, and ends with this process."""
 
-    def __init__(self, site: "Site", name: str, *program: str | Path) -> None:
+    def __init__(self, site: Site, name: str, *program: str | Path) -> None:
         super().__init__(
             program, site.root / f"{name}.properties", site.root / f"{name}.log",
             [*ENDS_WITH_PARENT, *site.clock.launcher()], timeout_s=TIMEOUT_S, pause=pause,
@@ -195,7 +195,7 @@ class Report:
 class Producer:
     """A running `bench produce`, which keeps its topic."""
 
-    def __init__(self, site: "Site", name: str, address: str, options: Sequence[str]) -> None:
+    def __init__(self, site: Site, name: str, address: str, options: Sequence[str]) -> None:
         self.latencies = site.root / f"{name}.hdr"
         self.process = site.spawn(
             name, site.programs / "bench", "produce", "-b", address, "--json", "--keep",

@@ -2,7 +2,6 @@
 
 #include <err.h>
 #include <librdkafka/rdkafka.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -52,9 +51,10 @@ static struct producer connect_to(const char *address, const char *topic, const 
         errx(1, "%s", problem);
     }
     rd_kafka_conf_set_dr_msg_cb(settings, on_delivery);
-    struct producer it = {rd_kafka_new(RD_KAFKA_PRODUCER, settings, problem, sizeof problem), NULL};
+    struct producer it = {};
+    it.client = rd_kafka_new(RD_KAFKA_PRODUCER, settings, problem, sizeof problem);
     if (!it.client) errx(1, "%s", problem);
-    it.topic = rd_kafka_topic_new(it.client, topic, NULL);
+    it.topic = rd_kafka_topic_new(it.client, topic, nullptr);
     const rd_kafka_metadata_t *metadata;
     rd_kafka_resp_err_t error =
         rd_kafka_metadata(it.client, false, it.topic, &metadata, METADATA_TIMEOUT_MS);
@@ -67,7 +67,7 @@ static struct producer connect_to(const char *address, const char *topic, const 
 static bool send_record(struct producer to, char *value, size_t size, bool is_keyed, int64_t due) {
     int32_t key = random();
     int result = rd_kafka_produce(
-        to.topic, RD_KAFKA_PARTITION_UA, 0, value, size, is_keyed ? &key : NULL,
+        to.topic, RD_KAFKA_PARTITION_UA, 0, value, size, is_keyed ? &key : nullptr,
         is_keyed ? sizeof key : 0, (void *)(intptr_t)due
     );
     if (result == 0) return true;

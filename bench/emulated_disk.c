@@ -12,7 +12,6 @@
 #include <linux/fuse.h>
 #include <poll.h>
 #include <sched.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -83,18 +82,18 @@ static int64_t now_ns(void) {
 
 // Closes the connection first. If this is the last process of its mount namespace, exiting
 // unmounts the disk's file system, which would otherwise wait for this process forever.
-static _Noreturn void stop(int status) {
+[[noreturn]] static void stop(int status) {
     close(fuse);
     exit(status);
 }
 
-static _Noreturn void fail(const char *action) {
+[[noreturn]] static void fail(const char *action) {
     warn("cannot %s", action);
     stop(1);
 }
 
 static void *map(size_t size, int flags, int file) {
-    void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, flags, file, 0);
+    void *memory = mmap(nullptr, size, PROT_READ | PROT_WRITE, flags, file, 0);
     if (memory == MAP_FAILED) fail("map memory");
     return memory;
 }
@@ -209,7 +208,7 @@ static void complete(const struct pending *request) {
         respond(request->unique, 0, &written, sizeof written);
     } else {
         shared->flush_count++;
-        respond(request->unique, 0, NULL, 0);
+        respond(request->unique, 0, nullptr, 0);
     }
 }
 
@@ -227,7 +226,7 @@ static void accept_transfer(const struct fuse_in_header *header) {
     // fuse_read_in has the position and size at the same offsets.
     struct fuse_write_in *transfer = (struct fuse_write_in *)(header + 1);
     if (transfer->size > TRANSFER_SIZE_MAX || transfer->offset + transfer->size > image_size) {
-        respond(header->unique, EIO, NULL, 0);
+        respond(header->unique, EIO, nullptr, 0);
         return;
     }
     push(&transfers, (struct pending){
@@ -276,25 +275,25 @@ static void accept_request(const struct fuse_in_header *header) {
         respond(unique, 0, &(struct fuse_statfs_out){0}, sizeof(struct fuse_statfs_out));
         break;
     case FUSE_RELEASE:
-        respond(unique, 0, NULL, 0);
+        respond(unique, 0, nullptr, 0);
         break;
     case FUSE_FORGET:
     case FUSE_BATCH_FORGET:
     case FUSE_INTERRUPT:
         break;
     default:
-        respond(unique, ENOSYS, NULL, 0);
+        respond(unique, ENOSYS, nullptr, 0);
     }
 }
 
-static _Noreturn void serve(void) {
+[[noreturn]] static void serve(void) {
     static _Alignas(8) char request[TRANSFER_SIZE_MAX + FUSE_MIN_READ_BUFFER];
     for (;;) {
         int64_t due_ns = min(complete_due(&transfers), complete_due(&flushes));
         int64_t wait_ns = max(due_ns - now_ns(), 0);
         struct timespec wait = {wait_ns / SECOND_NS, wait_ns % SECOND_NS};
         struct pollfd files[] = {{fuse, POLLIN, 0}, {STDIN_FILENO, POLLIN, 0}};
-        if (ppoll(files, 2, due_ns == INT64_MAX ? NULL : &wait, NULL) <= 0) continue;
+        if (ppoll(files, 2, due_ns == INT64_MAX ? nullptr : &wait, nullptr) <= 0) continue;
         if (files[1].revents) stop(0);
         if (read(fuse, request, sizeof request) > 0) {
             accept_request((struct fuse_in_header *)request);

@@ -76,7 +76,8 @@ def build(source: Path = SOURCE, *options: str) -> Path:
     if not output.exists() or output.stat().st_mtime < source.stat().st_mtime:
         TARGET.mkdir(exist_ok=True)
         unfinished = output.with_suffix(f".{os.getpid()}")
-        subprocess.check_call(["cc", "-O2", "-Wall", "-Wextra", "-o", unfinished, source, *options])
+        compiler = ["cc", "-std=gnu23", "-O2", "-Wall", "-Wextra"]
+        subprocess.check_call([*compiler, "-o", unfinished, source, *options])
         unfinished.replace(output)
     return output
 

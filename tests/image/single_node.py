@@ -10,7 +10,6 @@ from engine import (
     IMAGE,
     INSTALLED,
     ROOT,
-    TOOLS,
     Word,
     attempt,
     background,
@@ -211,7 +210,7 @@ def python() -> None:
 
 
 def node() -> None:
-    module(TOOLS / "node", INSTALLED / "node/start.mjs", IMAGE)
+    module("node", INSTALLED / "node/start.mjs", IMAGE)
 
 
 def java() -> None:

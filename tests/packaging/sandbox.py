@@ -74,7 +74,7 @@ class Terminal:
     def output(self) -> str:
         return self.path.read_text()
 
-    def wait_for(self, text: str) -> "Terminal":
+    def wait_for(self, text: str) -> Terminal:
         def failure() -> str:
             return f"`{self.command}` did not print `{text}`:\n{self.output()}"
 

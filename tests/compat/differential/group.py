@@ -36,10 +36,10 @@ class Rows:
     def __init__(self, api: str) -> None:
         self.add = table(api, *VERSIONS[api])
 
-    def request(self, name: str, body: Callable[["Group"], Fields], **how: Any) -> None:
+    def request(self, name: str, body: Callable[[Group], Fields], **how: Any) -> None:
         self.add(name, lambda world: body(Group(world)), **how)
 
-    def play(self, name: str, script: Callable[["Group"], object], **how: Any) -> None:
+    def play(self, name: str, script: Callable[[Group], object], **how: Any) -> None:
         def act(world: World) -> None:
             group = Group(world)
             try:
@@ -172,7 +172,7 @@ class Group:
         topics = [{"Name": topic or self.topic, "Partitions": named}]
         self.ask("OffsetDelete", {"GroupId": self.id, "Topics": topics})
 
-    def stable(self, names: str = "a", static: bool = False, **join: Any) -> list["Classic"]:
+    def stable(self, names: str = "a", static: bool = False, **join: Any) -> list[Classic]:
         """Sets up a stable classic group with one member for each letter. The first leads."""
         members: list[Classic] = []
         with self.setup():
@@ -184,7 +184,7 @@ class Group:
                     follower.sync()
         return members
 
-    def rebalance(self, first: "Classic", *others: "Classic") -> None:
+    def rebalance(self, first: Classic, *others: Classic) -> None:
         """`first` starts a rebalance, and the other members of the group rejoin."""
         joins = [first.start_join()]
         if others:
@@ -193,7 +193,7 @@ class Group:
         for member, join in zip((first, *others), joins, strict=True):
             member.finish_join(join)
 
-    def consumer(self, name: str = "a", **join: Any) -> "Consumer":
+    def consumer(self, name: str = "a", **join: Any) -> Consumer:
         """Sets up a member of a consumer group that has acknowledged its first assignment."""
         member = Consumer(self, name, **join)
         with self.setup():
@@ -269,14 +269,14 @@ class Classic(Member):
     def join(self, **more: Any) -> Fields:
         return self.finish_join(self.start_join(**more))
 
-    def sync_body(self, *assigned: "Classic", **more: Any) -> Fields:
+    def sync_body(self, *assigned: Classic, **more: Any) -> Fields:
         assignments = [{"MemberId": each.id, "Assignment": f"for {each.name}".encode()}
                        for each in assigned]
         return {"GroupId": self.group.id, **self.identity(), "GenerationId": self.generation,
                 "ProtocolType": self.join_fields["ProtocolType"], "ProtocolName": self.protocol,
                 "Assignments": assignments, **more}
 
-    def sync(self, *assigned: "Classic", **more: Any) -> Fields:
+    def sync(self, *assigned: Classic, **more: Any) -> Fields:
         return self.ask("SyncGroup", self.sync_body(*assigned, **more))
 
     def heartbeat_body(self, **more: Any) -> Fields:

@@ -87,7 +87,7 @@ class Queue:
     def ask(self, api: str, body: Fields) -> Fields:
         return self.world.also(api, self.version(api), body)
 
-    def member(self) -> "Member":
+    def member(self) -> Member:
         """Returns a new member that has its assignment."""
         member = Member(self)
 
@@ -101,14 +101,14 @@ class Queue:
         repeat_until(is_assigned, "an assignment")
         return member
 
-    def holder(self) -> "Member":
+    def holder(self) -> Member:
         """Returns a new member that holds all five records."""
         member = self.member()
         response = self.call("ShareFetch", member.fetch_body())
         assert response["Responses"][0]["Partitions"][0]["AcquiredRecords"], response
         return member
 
-    def emptied(self) -> "Queue":
+    def emptied(self) -> Queue:
         """Initializes the group's state, and leaves it without members."""
         self.call("ShareGroupHeartbeat", self.member().heartbeat_body(MemberEpoch=CLOSE))
         return self

@@ -38,7 +38,7 @@ class Rows:
         self.add = table(api, *VERSIONS[api])
         self.prefix = prefix
 
-    def request(self, name: str, body: Callable[["Producer"], Fields], **how: Any) -> None:
+    def request(self, name: str, body: Callable[[Producer], Fields], **how: Any) -> None:
         self.add(self.prefix + name, lambda world: body(Producer(world)), **how)
 
     def play(self, name: str, script: Script, new: bool = False, **how: Any) -> None:
@@ -94,7 +94,7 @@ class Producer:
         self.world.temporary_topics.append(name)
         return name
 
-    def other(self, word: str = "other") -> "Producer":
+    def other(self, word: str = "other") -> Producer:
         """Another producer of the same topic."""
         other = Producer(self.world, self.is_new, word)
         other.topic, other.group = self.topic, self.group
@@ -151,7 +151,7 @@ class Producer:
         self.adopt(self.ask("InitProducerId", body))
         self.settle()
 
-    def ready(self) -> "Producer":
+    def ready(self) -> Producer:
         """Reaches epoch 2, so that there are two older epochs."""
         with self.setup():
             for _ in range(3):
@@ -215,7 +215,7 @@ class Producer:
         if not has_error(self.ask("Produce", body)):
             self.sequences[key] = max(self.sequences.get(key, 0), sequence + 1)
 
-    def write(self, partition: int = 0) -> "Producer":
+    def write(self, partition: int = 0) -> Producer:
         """Adds a record to the transaction as a client does, without comparing the responses."""
         with self.setup():
             if not self.is_new:
@@ -223,7 +223,7 @@ class Producer:
             self.produce(partition)
         return self
 
-    def transaction(self, commit: bool) -> "Producer":
+    def transaction(self, commit: bool) -> Producer:
         with self.setup():
             self.write().end(commit)
         return self
@@ -258,7 +258,7 @@ class Producer:
     def commit(self, partition: Fields | None = None, **more: Any) -> None:
         self.ask("TxnOffsetCommit", self.commit_body(partition, **more))
 
-    def join_group(self) -> "Producer":
+    def join_group(self) -> Producer:
         """Adds the group to the transaction, if the protocol requires the client to."""
         if not self.is_new:
             with self.setup():

@@ -7,7 +7,6 @@ import argparse
 import shutil
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -15,8 +14,6 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from driver import broker, groups, kafka, wire
 from driver.groups import Partition
 from driver.records import Mismatch
-
-T = TypeVar("T")
 
 TIMEOUT_S = 120
 RETRY_PAUSE_S = 0.2
@@ -35,7 +32,7 @@ SETTINGS = (
 COMPACT_SOON = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"}
 
 
-def eventually(attempt: Callable[[], T], timeout_s: float = TIMEOUT_S) -> T:
+def eventually[T](attempt: Callable[[], T], timeout_s: float = TIMEOUT_S) -> T:
     """Repeats `attempt` until it raises no Mismatch or client error, or the timeout expires."""
     deadline = time.monotonic() + timeout_s
     while True:

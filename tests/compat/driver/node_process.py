@@ -125,7 +125,7 @@ class NodeProcess:
         return ("Kafka Server started" if self.is_kafka else " listens on ") in self.output()
 
     def wait_until(
-        self, goal: str, holds: Callable[[], object], peers: Sequence["NodeProcess"] = ()
+        self, goal: str, holds: Callable[[], object], peers: Sequence[NodeProcess] = ()
     ) -> None:
         """Polls `holds`. Fails at the time limit, or if this node or a peer exits."""
         deadline = time.monotonic() + self.timeout_s

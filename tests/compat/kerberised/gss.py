@@ -20,7 +20,7 @@ class Buffer(ctypes.Structure):
     _fields_ = (("length", c_size_t), ("value", c_void_p))
 
     @staticmethod
-    def of(content: bytes) -> "Buffer":
+    def of(content: bytes) -> Buffer:
         return Buffer(len(content), ctypes.cast(c_char_p(content), c_void_p))
 
     def content(self) -> bytes:
@@ -76,7 +76,7 @@ class Connection:
         response = self.call("SaslHandshake", version, {"Mechanism": "GSSAPI"})
         check(response["ErrorCode"] == 0, f"SaslHandshake: {response}")
 
-    def __enter__(self) -> "Connection":
+    def __enter__(self) -> Connection:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -103,7 +103,7 @@ class Connection:
             raise Rejected(f"{response['ErrorCode']}: {response['ErrorMessage']}")
         return response["AuthBytes"]
 
-    def log_in(self, context: Context, choice: bytes = NO_LAYER) -> "Connection":
+    def log_in(self, context: Context, choice: bytes = NO_LAYER) -> Connection:
         challenge = self.send(context.first)
         if context.flags & MUTUAL:
             challenge = self.send(context.initiate(challenge))

@@ -24,7 +24,7 @@ PLAINTEXT = {"security.protocol": "SASL_PLAINTEXT", "sasl.kerberos.service.name"
 class AdminTools(ToolRunner):
     """Kafka's tools as a super user. Their properties leave the mechanism at Kafka's default."""
 
-    def __init__(self, site: "Site") -> None:
+    def __init__(self, site: Site) -> None:
         super().__init__(site.directory, [f"-Djava.security.krb5.conf={site.kdc.configuration}"])
         self.servers = site.cluster.servers
         self.properties = site.file(site.keytab_login(ADMIN))

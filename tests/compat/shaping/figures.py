@@ -57,7 +57,7 @@ class CostMeter:
         self.is_done = threading.Event()
         self.thread = threading.Thread(target=self.run)
 
-    def __enter__(self) -> "CostMeter":
+    def __enter__(self) -> CostMeter:
         self.thread.start()
         return self
 

@@ -21,19 +21,18 @@ from contextlib import contextmanager
 from email.message import Message
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from driver.broker import free_port
 from driver.network import Loopback
 from driver.node_process import wait_until_ready
 from driver.nodes import Nodes
 
-T = TypeVar("T")
 TIMEOUT_S = 60
 RINGLOG_SETTINGS = {"shards": 1, "metrics.listener": "127.0.0.1:0"}
 
 
-def wait_for(what: str, probe: Callable[[], T], timeout_s: float = TIMEOUT_S) -> T:
+def wait_for[T](what: str, probe: Callable[[], T], timeout_s: float = TIMEOUT_S) -> T:
     """Polls until `probe` returns a true value."""
     deadline = time.monotonic() + timeout_s
     while not (value := probe()):
@@ -110,7 +109,7 @@ class Monitor:
                 command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
 
-    def __enter__(self) -> "Monitor":
+    def __enter__(self) -> Monitor:
         try:
             self.token = wait_for("the monitor", self.log_in)
         except BaseException as error:

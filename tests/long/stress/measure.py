@@ -9,6 +9,8 @@ from pathlib import Path
 
 import frames
 
+FORK = multiprocessing.get_context("fork")
+
 # The unrelated connection asks so often.
 PROBE_INTERVAL_S = 0.005
 SAMPLE_INTERVAL_S = 0.02
@@ -79,9 +81,9 @@ class Probe:
     """An unrelated connection, from its making to `stop`. Its waits are read from `clock`."""
 
     def __init__(self, address, clock=time.CLOCK_MONOTONIC):
-        self.is_over = multiprocessing.Event()
-        self.answers = multiprocessing.Queue()
-        self.process = multiprocessing.Process(
+        self.is_over = FORK.Event()
+        self.answers = FORK.Queue()
+        self.process = FORK.Process(
             target=probe, args=(address, self.is_over, self.answers, clock), daemon=True
         )
         self.process.start()

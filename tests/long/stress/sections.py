@@ -15,6 +15,8 @@ import frames
 from frames import Connection
 from measure import MIB
 
+FORK = multiprocessing.get_context("fork")
+
 # Of a topic whose records need not stay: little is kept, and what goes goes at once.
 SHORT_LIVED = {
     "retention.bytes": 64 * MIB, "segment.bytes": 16 * MIB, "file.delete.delay.ms": 0,
@@ -27,9 +29,9 @@ OTHER_CODEC = {"gzip": "lz4", "snappy": "lz4", "lz4": "zstd", "zstd": "lz4"}
 
 def run_processes(target, arguments, seconds):
     """Processes that go on until they are told that the time is over; all must end well."""
-    is_over = multiprocessing.Event()
+    is_over = FORK.Event()
     processes = [
-        multiprocessing.Process(target=target, args=(*each, is_over), daemon=True)
+        FORK.Process(target=target, args=(*each, is_over), daemon=True)
         for each in arguments
     ]
     for process in processes:

@@ -9,7 +9,7 @@
     <dependency>
       <groupId>org.testcontainers</groupId>
       <artifactId>testcontainers-kafka</artifactId>
-      <version>2.0.2</version>
+      <version>2.0.5</version>
     </dependency>
   </dependencies>
 </project>
