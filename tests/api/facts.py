@@ -14,7 +14,7 @@ from signatures import Json, Renderer, tagged
 Fact = tuple[str, str]
 
 # The version of rustdoc's JSON that the toolchain in rust-toolchain.toml writes.
-FORMAT_VERSION = 57
+FORMAT_VERSION = 61
 
 SEPARATOR = " | "
 TYPE_KINDS = ("struct", "enum", "union", "trait", "type_alias")
