@@ -11,6 +11,7 @@ import mmap
 import os
 import struct
 import subprocess
+import tempfile
 import time
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -144,7 +145,7 @@ class Disk:
         """Mounts the emulator's file at `image`, and returns the memory that it shares."""
         program = build()
         image.touch()
-        memory = stack.enter_context(open(os.memfd_create("emulated-disk"), "r+b"))
+        memory = stack.enter_context(tempfile.TemporaryFile(dir="/dev/shm"))
         memory.truncate(LIMITS.size + COUNTS.size)
         with Path("/dev/fuse").open("r+b", buffering=0) as connection:
             files = [connection.fileno(), memory.fileno()]

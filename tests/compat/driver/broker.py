@@ -2,6 +2,7 @@
 address."""
 
 import contextlib
+import ctypes
 import os
 import secrets
 import select
@@ -121,8 +122,11 @@ class Commanded:
     def end(self, number):
         pid = int(self.pid_file.read_text())
         # Not our child: a descriptor of the process can be waited for all the same.
-        handle = os.pidfd_open(pid)
-        signal.pidfd_send_signal(handle, number)
+        # Some builds of Python lack os.pidfd_open.
+        handle = ctypes.CDLL(None, use_errno=True).pidfd_open(pid, 0)
+        if handle < 0:
+            raise OSError(ctypes.get_errno(), f"cannot open process {pid}")
+        os.kill(pid, number)
         select.select([handle], [], [], STOP_TIMEOUT_S)
         os.close(handle)
 

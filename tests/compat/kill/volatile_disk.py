@@ -11,7 +11,7 @@ Removing MOUNT_POINT/power cuts the power at once. Setting an extended attribute
 kills PID first, because a machine without power sees no I/O errors.
 """
 
-import contextlib
+import ctypes
 import errno
 import os
 import random
@@ -23,6 +23,8 @@ from dataclasses import dataclass
 from mfusepy import FUSE, FuseOSError, Operations
 
 UNIT = 4096
+# Some builds of Python lack the calls for process descriptors.
+LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 @dataclass
@@ -81,8 +83,8 @@ class VolatileDisk(Operations):
         if self.scheduled and len(self.cached) * UNIT >= self.scheduled.size_min:
             self.scheduled.flush_count -= 1
             if self.scheduled.flush_count == 0:
-                with contextlib.suppress(ProcessLookupError):
-                    signal.pidfd_send_signal(self.scheduled.pidfd, signal.SIGKILL)
+                if LIBC.pidfd_send_signal(self.scheduled.pidfd, signal.SIGKILL, None, 0) < 0:
+                    assert ctypes.get_errno() == errno.ESRCH
                 self.cut_power()
         self.check_power()
         for number, states in self.cached.items():
@@ -91,7 +93,9 @@ class VolatileDisk(Operations):
 
     def setxattr(self, path: str, name: str, value: bytes, *options: int) -> None:
         pid, flush_count, size_min = map(int, value.split())
-        self.scheduled = ScheduledCut(os.pidfd_open(pid), flush_count, size_min)
+        if (pidfd := LIBC.pidfd_open(pid, 0)) < 0:
+            raise FuseOSError(ctypes.get_errno())
+        self.scheduled = ScheduledCut(pidfd, flush_count, size_min)
 
     def unlink(self, path):
         self.cut_power()
