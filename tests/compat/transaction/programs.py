@@ -68,8 +68,7 @@ FRANZ_OLD = Client(
 )
 FRANZ = Client(
     "franz-go", FRANZ_OLD.command, True, False,
-    FRANZ_OLD.errors
-    | {"late commit": "INVALID_PRODUCER_EPOCH", "invalid state": "INVALID_TXN_STATE"},
+    FRANZ_OLD.errors | {"invalid state": "INVALID_TXN_STATE"},
 )
 CLIENTS = (JAVA, CONFLUENT, FRANZ, FRANZ_OLD)
 
