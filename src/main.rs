@@ -16,3 +16,24 @@ fn main() -> ExitCode {
     unsafe { ringlog::cli::export_krb5_config() };
     ringlog::cli::main()
 }
+
+#[cfg(test)]
+mod tests {
+    #[allow(clippy::disallowed_methods, reason = "measures this process")]
+    fn resident_kib() -> usize {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap();
+        let line = status.lines().find(|it| it.starts_with("RssAnon:"));
+        let size = line.unwrap().split_whitespace().nth(1);
+        size.unwrap().parse().unwrap()
+    }
+
+    /// Otherwise the buffers of consecutive large batches add up, beyond the memory budget.
+    #[test]
+    fn a_large_buffer_leaves_memory_when_it_is_freed() {
+        let before = resident_kib();
+        let buffer = std::hint::black_box(vec![1_u8; 64 << 20]);
+        assert!(resident_kib() > before + (48 << 10));
+        drop(buffer);
+        assert!(resident_kib() < before + (16 << 10));
+    }
+}
