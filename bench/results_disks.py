@@ -183,7 +183,7 @@ def rate_clause(runs: Runs, broker: str, name: str) -> str:
     ratios = [round(rate_ratios(runs, it, broker)["median"], 2) for it in DRIVE_LOADS]
     loss_count = sum(it < 1 for it in ratios)
     if not loss_count:
-        return f"at least {min(ratios):.1f} times as fast as {name}"
+        return f"at least {min(ratios):.2f} times as fast as {name}"
     return (
         f"slower than {name} in {loss_count} of these {len(ratios)} cases, with "
         f"{min(ratios):.0%} of its rate at worst"

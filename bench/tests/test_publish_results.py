@@ -193,9 +193,13 @@ class Headlines(unittest.TestCase):
     def test_the_lead_states_losses_and_wins(self):
         text = lead(rows(2))
         self.assertIn("slower than Kafka without a flush in 14 of these 14 cases, with 80%", text)
-        self.assertIn("at least 5.0 times as fast as Kafka with one", text)
+        self.assertIn("at least 5.00 times as fast as Kafka with one", text)
         self.assertIn("2.0 times Kafka's CPU time to read a backlog", text)
         self.assertIn("p99 is higher (8.0 ms against 2.0 ms) at a quarter", text)
+
+    def test_the_smallest_win_is_not_rounded_up(self):
+        close = runs(ringlog=[(0.545,)], kafka=[(1,)], kafka_flush=[(0.5,)])
+        self.assertIn("at least 1.09 times as fast as Kafka with one", lead(rows(2), close))
 
     def test_one_loss_among_wins_is_stated(self):
         mixed = runs(ringlog=[(1,)], kafka=[(0.5,)], kafka_flush=[(0.1,)])
