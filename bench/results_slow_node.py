@@ -12,8 +12,9 @@ ROW = "disk-300ms"
 METHOD = (
     "One of three cloud volumes takes 300 ms per operation for 16 s, once for each broker. Each "
     "figure is the worst of four clients, and counts from when a record was due. The last starts "
-    "2 s after the node has left every ISR, or 2 s after the fault. Without a flush, Kafka "
-    "acknowledges from the page cache, which holds this load for the whole time."
+    "2 s after the node has left every ISR, or 2 s after the fault. It omits a stalled client, "
+    "which waited for earlier records until the end. Without a flush, Kafka acknowledges from the "
+    "page cache, which holds this load for the whole time."
 )
 
 
@@ -31,23 +32,33 @@ def clients_of(outcomes: list[Json]) -> Clients:
         if problem := outcome["error"] or "; ".join(outcome["losses"]):
             raise ValueError(f"{ROW} failed on {broker}: {problem}")
         for name, figures in outcome["clients"].items():
-            if not figures["healthy"] or not figures["after"]:
+            if not figures["healthy"]:
                 raise ValueError(f"{ROW} has no latency of {name} on {broker}; measure it again")
+        if not any(it["after"] for it in outcome["clients"].values()):
+            raise ValueError(f"{ROW} stalled all clients on {broker}, so it has no p99 afterwards")
     return {it: by_broker[it]["clients"] for it in BROKERS}
 
 
 def worst(own: dict[str, Json]) -> list[float]:
     """Returns the highest healthy p99, longest wait and p99 afterwards of a broker's clients."""
-    figures = [
-        (it["healthy"]["p99_ms"], it["longest_latency_s"], it["after"]["p99_ms"])
-        for it in own.values()
+    return [
+        max(it["healthy"]["p99_ms"] for it in own.values()),
+        max(it["longest_latency_s"] for it in own.values()),
+        max(it["after"]["p99_ms"] for it in own.values() if it["after"]),
     ]
-    return [max(it) for it in zip(*figures, strict=True)]
+
+
+def stall_note(own: dict[str, Json]) -> str:
+    """Counts the clients that the p99 afterwards omits."""
+    count = sum(not it["after"] for it in own.values())
+    return f" ({count} of {len(own)} clients stalled)" if count else ""
 
 
 def table(clients: Clients) -> str:
     lines = [["Broker", "Healthy p99 (ms)", "Longest wait (s)", "p99 afterwards (ms)"]]
-    lines += [[title, *map(number, worst(clients[it]))] for it, title in BROKERS.items()]
+    for broker, title in BROKERS.items():
+        healthy, wait, p99 = map(number, worst(clients[broker]))
+        lines.append([title, healthy, wait, p99 + stall_note(clients[broker])])
     return markdown(lines)
 
 
@@ -55,7 +66,7 @@ def sentence(clients: Clients) -> str:
     texts = {}
     for broker, own in clients.items():
         _, wait, p99 = worst(own)
-        texts[broker] = f"{wait:.1f} s and {p99:,.0f} ms"
+        texts[broker] = f"{wait:.1f} s and {p99:,.0f} ms{stall_note(own)}"
     return (
         f"when one node of three gets a 300 ms disk, the longest wait and the p99 afterwards are "
         f"{texts['ringlog']} for Ringlog, {texts['kafka']} for Kafka without a flush, and "

@@ -239,6 +239,19 @@ class Pages(unittest.TestCase):
         }.items():
             self.assertRaisesRegex(ValueError, pattern, slow_node.clients_of, outcomes)
 
+    def test_a_client_that_a_slow_node_stalls_until_the_end_is_stated(self):
+        outcomes = slow_outcomes()
+        own = outcomes[0]["clients"]
+        own["group"]["after"] = None
+        clients = slow_node.clients_of(outcomes)
+        row = "| Ringlog | 10.0 | 1.50 | 9.00 (1 of 4 clients stalled) |"
+        self.assertIn(row, slow_node.table(clients))
+        text = "1.5 s and 9 ms (1 of 4 clients stalled) for Ringlog, 0.1 s and 10 ms for"
+        self.assertIn(text, slow_node.sentence(clients))
+        for figures in own.values():
+            figures["after"] = None
+        self.assertRaisesRegex(ValueError, "stalled all clients", slow_node.clients_of, outcomes)
+
 
 class Chart(unittest.TestCase):
     def setUp(self):
