@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// glibc's keeps the memory that it has cut into pieces: four times of what was in use.
+/// glibc's allocator keeps fragmented memory, about four times what is in use.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

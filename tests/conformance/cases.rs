@@ -15,7 +15,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// A case under way on one shard.
 pub(crate) type Running = Pin<Box<dyn Future<Output = ()>>>;
 
-/// One thing that every side must do. It panics when the side does not.
+/// One behaviour that every I/O backend must have. The case panics if the backend lacks it.
 pub(crate) struct Case {
     pub(crate) name: &'static str,
     /// On how many shards `run` is called, at the same time.

@@ -1,5 +1,5 @@
-//! The conformance suite of `io`: what every side must do, as cases that use nothing but the front
-//! of `ringlog::io`, and one driver for each side that runs all of them unchanged.
+//! The conformance suite of `io`. Its cases use only the public API of `ringlog::io`, and a driver
+//! for each I/O backend runs all of them unchanged.
 
 mod cases;
 mod disk;

@@ -1,4 +1,4 @@
-//! Waiting within a shard, and tasks. One implementation serves both sides; the executors differ.
+//! Tasks, and waiting within a shard. Both I/O backends share this code, but not their executors.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -1,5 +1,5 @@
-//! A topic that enters class P: what readers are shown from the answer on survives a loss of power,
-//! also what was written before.
+//! A topic becomes power-safe. From the response on, all records that readers see survive a power
+//! loss, including the earlier ones.
 
 use std::time::Duration;
 

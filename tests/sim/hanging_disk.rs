@@ -495,8 +495,8 @@ fn its_requests_take_the_memory_of_others_once_and_not_again_and_again() {
     });
 }
 
-/// Creates a topic in class K while the disk hangs, alters it to class P, and writes a record to
-/// the first of its partitions there that takes one when the disk goes on. Which one that is.
+/// Creates a kill-safe topic while the disk hangs, and makes it power-safe. When the disk resumes,
+/// writes a record to the first partition on it that accepts one, and returns that partition.
 async fn write_to_first_opened(reactor: &Reactor, world: &Simulation) -> i32 {
     hang_second(world);
     let began = reactor.now();
@@ -555,8 +555,8 @@ async fn alter_to_class_p(admin: &Admin) {
     admin.alter_configs(&target, &[edit], false).await.unwrap();
 }
 
-/// Writes a record in class K, and asks twice for class P: the first request is given up, and when
-/// the second is made nothing is left to be changed. Where the record is.
+/// Writes a kill-safe record, and requests power-safe mode twice. The first request is abandoned,
+/// and the second finds nothing to change. Returns the record's partition.
 async fn harden_twice(reactor: &Reactor, world: &Simulation) -> i32 {
     let mut client = Client::connect(reactor, 1).await;
     let partition = partitions_in(world, "/second")[0];

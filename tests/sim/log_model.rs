@@ -79,7 +79,7 @@ pub(crate) struct Emphasis {
     pub(crate) broken_rule: Option<BrokenRule>,
     pub(crate) ending: Option<Ending>,
     pub(crate) faults: Option<FaultPlan>,
-    /// Class P with so many unflushed bytes at most.
+    /// Makes the log power-safe, with at most this many unflushed bytes.
     pub(crate) unflushed_bytes_max: Option<u64>,
     /// All batches have one size.
     pub(crate) is_regular: bool,

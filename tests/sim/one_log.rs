@@ -20,7 +20,7 @@ pub(crate) fn directory_options() -> DirectoryOptions {
     DirectoryOptions::new(DIRECTORY.into(), TailBudget::new(1 << 20))
 }
 
-/// Opens the log, in class P.
+/// Opens the log in power-safe mode.
 pub(crate) async fn open(
     reactor: &Reactor,
     options: DirectoryOptions,

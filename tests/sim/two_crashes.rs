@@ -28,7 +28,7 @@ const SEEDS: u64 = 2;
 /// The same for a removal, which is cut off at another moment in each.
 const REMOVAL_SEEDS: u64 = 8;
 
-/// Opens the log, in class P.
+/// Opens the log in power-safe mode.
 async fn open(reactor: &Reactor) -> (LogDirectory, Log) {
     open_breaking(reactor, None).await
 }

@@ -1,17 +1,17 @@
-//! Rules of durability broken on purpose, so that their tests can be seen to fail.
+//! Flags that disable a durability rule, to prove that its tests can fail.
 
-/// A rule that a log directory does not keep. Handed in through
-/// [`DirectoryOptions`](super::DirectoryOptions) by tests and the simulator alone: no configuration
-/// and no command leads here. The numbers are those of `docs/durability.md`.
+/// A rule that a log directory breaks. Only tests and the simulator set one, through
+/// [`DirectoryOptions`](super::DirectoryOptions); no setting or command can. The numbers are those
+/// of `docs/durability.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BrokenRule {
-    /// 1: tells of records as written that are only in memory.
+    /// 1: records that are only in memory are reported as written.
     AcknowledgesUnwritten,
     /// 1: a flush counts for writes that completed after it was submitted.
     FlushCountsLaterWrites,
     /// 2: a write begins while another one that covers the same unit is in flight.
     OverlapsWrites,
-    /// 3: a write that takes long is given up and taken for done.
+    /// 3: a slow write is abandoned and counted as complete.
     AbandonsSlowWrites,
     /// 4: segments are written without a lock, and recovery waits for none.
     LocksNothing,
@@ -20,27 +20,27 @@ pub enum BrokenRule {
     /// 6: writes into the blocks ahead of a log count without a sync of its file, as with
     /// [`BrokenRule::FlushesTheDeviceOnly`].
     CountsUnsyncedZeros,
-    /// 7: what lies behind the log's end stays there.
+    /// 7: the bytes after the log end are not erased.
     CutsNothing,
-    /// 7: what the log's last unit holds behind the file's size stays there.
+    /// 7: the bytes of the log's last unit after the file's size are not erased.
     LeavesHiddenBytes,
     /// 7: a deleted segment's file is freed while it is being read.
     RecyclesWhileRead,
-    /// 7: recovery takes the old batches of a recycled file for what was written to it.
+    /// 7: recovery accepts the old batches of a recycled file as new ones.
     BelievesOldBatches,
     /// 7: a new segment is written over old batches.
     PassesTheMark,
-    /// 8: more is written behind the last flush than recovery is told.
+    /// 8: a log has more unflushed bytes than recovery assumes.
     IgnoresUnflushedLimit,
-    /// 8: recovery cuts whatever is not valid.
+    /// 8: recovery truncates at every invalid batch.
     CutsCorruption,
     /// 9: the recovery point passes what is not durable.
     CheckpointsAhead,
-    /// 9: segments are dropped before the log's new start is durable.
+    /// 9: segments are deleted before the new log start offset is durable.
     DropsAheadOfTheStart,
-    /// 9: a start forgets the first of the segments that it does not look into.
+    /// 9: startup forgets the first of the segments that it does not scan.
     ForgetsOldSegments,
-    /// 10: a failed flush is tried again, and believed.
+    /// 10: a failed flush is retried, and its success is trusted.
     RetriesFailedFlush,
     /// Decision 19: what is read from disk is served as it is.
     ServesUnchecked,

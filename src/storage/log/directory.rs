@@ -51,9 +51,9 @@ pub struct DirectoryOptions {
     pub zero_ahead_bytes_max: u64,
     /// Sealed segments that stay open for readers, on this shard.
     pub sealed_files_max: usize,
-    /// What tests break.
+    /// The durability rule that a test disables.
     pub broken_rule: Option<BrokenRule>,
-    /// What simulations count.
+    /// The coverage points that simulations count.
     pub landmarks: Landmarks,
     /// Where the directory's traffic is counted.
     pub metrics: ShardMetrics,
@@ -63,11 +63,11 @@ pub struct DirectoryOptions {
     pub small_writes: SmallWrites,
     /// Shared with the other shards that have this directory open.
     pub unwritten: UnwrittenBytes,
-    /// Called when the directory has failed on this shard: the others are to be told, so that they
-    /// call [`LogDirectory::notice_failure`].
+    /// Called when the directory has failed on this shard. It must make the other shards call
+    /// [`LogDirectory::notice_failure`].
     pub on_failure: Rc<dyn Fn()>,
-    /// How long the directories of deleted logs stay (`log.segment.delete.delay.ms`: a topic's own
-    /// `file.delete.delay.ms` goes with the topic, as with Kafka).
+    /// How long the directories of deleted logs are kept (`log.segment.delete.delay.ms`). As in
+    /// Kafka, a topic's `file.delete.delay.ms` no longer applies once the topic is deleted.
     pub delete_delay: Duration,
 }
 
@@ -91,7 +91,7 @@ impl DirectoryOptions {
     }
 }
 
-/// What a directory's checkpoint files say of one log.
+/// One log's entry in the directory's checkpoint files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CheckpointEntry {
     pub partition: TopicPartition,
@@ -99,8 +99,8 @@ pub struct CheckpointEntry {
     pub log_start_offset: Offset,
 }
 
-/// A log directory and the logs in it that this shard owns. It refers to the logs without keeping
-/// them: whoever opened a log holds it until it is stopped.
+/// A log directory and the logs in it that this shard owns. It has only weak references to the
+/// logs, so the caller that opens a log must hold it until it is stopped.
 #[derive(Clone)]
 pub struct LogDirectory {
     inner: Rc<DirectoryInner>,
@@ -113,12 +113,12 @@ struct DirectoryInner {
     facts: DiskFacts,
     caveats: Vec<Caveat>,
     device_flush: RefCell<DeviceFlush>,
-    /// When the flush file was made, or could not be.
+    /// When the flush file was created, or when that last failed.
     flush_file_made_at: Cell<Monotonic>,
     committer: Committer,
     /// By name and path: the copy of a moving log shares its name.
     logs: RefCell<BTreeMap<(TopicPartition, PathBuf), Weak<LogInner>>>,
-    /// What the cleanly stopped logs have left to say.
+    /// The checkpoint entries of the cleanly stopped logs.
     stopped: RefCell<Vec<CheckpointEntry>>,
     scheduling: Scheduling,
     positions: OnceCell<Positions>,
@@ -130,9 +130,9 @@ struct DirectoryInner {
     index_cache: IndexCache,
     cold_reads: ColdReads,
     cached_files: CachedFiles,
-    /// What of [`DirectoryOptions::fault`] has been acted on.
+    /// The state of [`DirectoryOptions::fault`] that this shard has handled.
     noticed: Cell<DirectoryState>,
-    /// Word of a failed flush was left, or is being left.
+    /// Whether the marker of a failed flush is written, or being written.
     is_noted: Cell<bool>,
     noting: RefCell<Option<Task<()>>>,
     is_stopped: Cell<bool>,
@@ -147,7 +147,8 @@ struct DirectoryInner {
 }
 
 impl LogDirectory {
-    /// Opens the directory (it exists and is locked by the caller): its facts, its flush file.
+    /// Examines the disk and creates the flush file. The directory must exist, and the caller must
+    /// hold its lock.
     pub async fn open(
         reactor: &Reactor,
         options: DirectoryOptions,
@@ -227,12 +228,12 @@ impl LogDirectory {
         &self.inner.options.path
     }
 
-    /// Bytes of written batches that the tails of the shard's logs keep.
+    /// Returns the bytes of written batches in the shard's tail cache.
     pub fn tail_bytes(&self) -> usize {
         self.inner.options.tail_budget.used()
     }
 
-    /// What its disk has not taken yet.
+    /// Returns the counter of appended bytes that the disk has not written yet.
     pub(super) fn unwritten(&self) -> &OwnUnwritten {
         &self.inner.unwritten
     }
@@ -270,10 +271,10 @@ impl LogDirectory {
         &self.inner.facts
     }
 
-    /// The space there is, if the directory is still there. Not found is also a directory that
-    /// another one has replaced, as after an unmount: what is made there would be gone with the
-    /// next mount. Where the directory hangs its own disk answers nobody: who must not wait for
-    /// that asks another one.
+    /// Returns the directory's disk space. The error is `NotFound` if the directory is gone or was
+    /// replaced, as after an unmount, because the next mount would hide new files there.
+    ///
+    /// If the directory hangs, calls through its own [`Disk`] queue up. Pass another to avoid that.
     pub async fn current_space(&self, disk: &Disk) -> Result<DiskSpace, LogError> {
         let path = self.path();
         let space = disk.space(path).await;
@@ -286,12 +287,12 @@ impl LogDirectory {
         Ok(space)
     }
 
-    /// Why this directory is offline, if it is: whichever shard has seen it fail.
+    /// Returns why this directory is offline, whichever shard saw it fail.
     pub fn failure(&self) -> Option<LogError> {
         self.inner.options.fault.failure()
     }
 
-    /// An error when it has failed, or is full.
+    /// Returns an error if the directory has failed or is full.
     pub(super) fn check_works(&self) -> Result<(), LogError> {
         self.failure().map_or(Ok(()), Err)
     }
@@ -300,12 +301,12 @@ impl LogDirectory {
         self.inner.options.fault.has_failed()
     }
 
-    /// Whether it had no room for a write, and has failed in no other way.
+    /// Returns whether a write failed for lack of space, and nothing else has failed.
     pub fn is_full(&self) -> bool {
         self.inner.options.fault.state() == DirectoryState::Full
     }
 
-    /// Whether nothing in it can be relied on any more.
+    /// Returns whether the directory has failed so that its data can no longer be trusted.
     pub fn is_lost(&self) -> bool {
         self.inner.options.fault.state() == DirectoryState::Lost
     }
@@ -323,9 +324,8 @@ impl LogDirectory {
             .filter_map(|it| it.upgrade().map(|inner| Log { inner }))
     }
 
-    /// What this shard has to say for the directory's checkpoint files, of open logs and of those
-    /// that were stopped. Shard 0 collects all
-    /// shards' and calls [`LogDirectory::write_checkpoints`].
+    /// Returns this shard's entries for the checkpoint files, of both open and stopped logs. Shard
+    /// 0 collects those of all shards and calls [`LogDirectory::write_checkpoints`].
     pub fn checkpoint_entries(&self) -> Vec<CheckpointEntry> {
         let mut entries = self.inner.stopped.borrow().clone();
         let logs = self.logs().into_iter().filter(|log| !log.inner.is_future());
@@ -333,8 +333,8 @@ impl LogDirectory {
         entries
     }
 
-    /// Clean stop of all logs (see [`Log::stop`]), several at a time, and of what this directory
-    /// runs. Afterwards the caller may write the marker.
+    /// Stops all logs concurrently (see [`Log::stop`]), and then the directory's tasks. Afterwards
+    /// the caller may write the marker of a clean shutdown.
     pub async fn stop(&self) -> Result<(), LogError> {
         let reactor = self.reactor();
         let stopping: Vec<_> = self
@@ -345,7 +345,7 @@ impl LogDirectory {
         let mut result = self.check_works();
         for task in stopping {
             result = result.and(match task.await {
-                // It is being deleted: the next start ends that.
+                // It is being deleted, which the next startup completes.
                 Err(LogError::Closed) => Ok(()),
                 stopped => stopped,
             });
@@ -361,14 +361,14 @@ impl LogDirectory {
         self.inner.is_stopped.get() || self.has_failed()
     }
 
-    /// Whether the files that are out of use stay. Those of a directory that is only full go: that
-    /// makes room.
+    /// Returns whether files that are marked as deleted must stay. A directory that is only full
+    /// still removes them, because that frees space.
     #[doc(hidden)]
     pub fn removes_nothing(&self) -> bool {
         self.inner.is_stopped.get() || self.is_lost()
     }
 
-    /// Whether a test has this rule broken.
+    /// Returns whether a test has disabled this rule.
     pub(super) fn breaks(&self, rule: BrokenRule) -> bool {
         self.inner.options.broken_rule == Some(rule)
     }
@@ -381,8 +381,8 @@ impl LogDirectory {
         self.inner.options.landmarks.reached(landmark);
     }
 
-    /// How a file is opened that a log writes: its writes hold off the next process's recovery
-    /// (rule 4).
+    /// Returns the options for a file that a log writes. Its lock makes the next process's recovery
+    /// wait for these writes (rule 4).
     pub(super) fn locked_for_writing(&self, create: bool) -> OpenOptions {
         let is_locked = !self.breaks(BrokenRule::LocksNothing);
         OpenOptions {
@@ -409,7 +409,7 @@ impl LogDirectory {
         (self.inner.flush_file_made_at.get() + FLUSH_FILE_AGE_MAX).since(self.reactor().now())
     }
 
-    /// Makes the flush file anew when it is old ([`FLUSH_FILE_AGE_MAX`]).
+    /// Recreates the flush file if it is older than [`FLUSH_FILE_AGE_MAX`].
     pub(super) async fn renew_device_flush(&self) {
         let (now, made_at) = (self.reactor().now(), &self.inner.flush_file_made_at);
         if now.since(made_at.get()) < FLUSH_FILE_AGE_MAX {
@@ -443,13 +443,13 @@ impl LogDirectory {
         &self.inner.caveats
     }
 
-    /// Whether one flush of the device may stand for those of many files (rule 5).
+    /// Returns whether one flush of the device may replace the syncs of many files (rule 5).
     pub(super) fn flushes_by_device(&self) -> bool {
         self.caveats().iter().all(|it| it.allows_shared_flush())
     }
 
-    /// An error when no log can be opened or made at `log`: the directory has failed, or that is on
-    /// another file system, which neither its flushes nor its facts are of.
+    /// Returns an error if no log can be opened or created at `log`: the directory has failed, or
+    /// the path is on another file system, which the directory's flushes and facts do not cover.
     pub(super) async fn check_takes(&self, log: &Path) -> Result<(), LogError> {
         self.check_works()?;
         let (own, _) = self.facts().directory;
@@ -459,7 +459,7 @@ impl LogDirectory {
                 path: log.to_owned(),
                 directory: self.path().to_owned(),
             }),
-            // It is to be made.
+            // The caller will create it.
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => Err(LogError::io(log, error)),
         }
@@ -492,7 +492,7 @@ impl LogDirectory {
         self.need_journal();
     }
 
-    /// The directory's checkpoint files go on naming a log that was stopped.
+    /// Keeps a stopped log's entries in the directory's checkpoint files.
     pub(super) fn keep_entry(&self, log: &LogInner) {
         self.inner.stopped.borrow_mut().push(checkpoint_entry(log));
         self.high_watermark_file().stopped(log);
@@ -504,14 +504,14 @@ impl LogDirectory {
         self.high_watermark_file().mark_changed();
     }
 
-    /// A write or flush has failed: nothing is written here any more, by no shard (rule 10).
+    /// Reports a failed write or flush. No shard writes to this directory afterwards (rule 10).
     pub fn fail(&self, error: &LogError) {
         let (path, cause) = match error {
             LogError::Io { path, error } | LogError::Flush { path, error } => (path, error),
-            // Told already, or of one log alone.
+            // The error was already reported, or concerns only one log.
             _ => return,
         };
-        // Many writes may fail together: one line for all of them.
+        // Many writes may fail together, so only the first is logged.
         let (was_lost, is_flush) = (self.is_lost(), matches!(error, LogError::Flush { .. }));
         if self.inner.options.fault.report(error) && (is_flush || !was_lost) {
             let (path, is_full) = (path.display(), error.is_no_space());
@@ -533,20 +533,20 @@ impl LogDirectory {
         (self.inner.options.on_failure)();
     }
 
-    /// A flush that fails is final wherever it belongs to; another error is the caller's.
+    /// Fails the directory if a flush of any file has failed. The caller handles other errors.
     pub(super) fn fail_if_flush(&self, error: &LogError) {
         if matches!(error, LogError::Flush { .. }) {
             self.fail(error);
         }
     }
 
-    /// Tells of damage that was found, once; another error is the caller's.
+    /// Logs and counts each corruption once. The caller handles other errors.
     pub(super) fn note_corruption(&self, error: &LogError) {
         self.inner.corruptions.note(error, self.metrics());
     }
 
-    /// Acts on a failure that this shard or another one has reported: whoever waits for this
-    /// shard's logs hears of it. Nothing of a log may be borrowed.
+    /// Handles a failure that any shard has reported, and wakes the tasks that wait for this
+    /// shard's logs. No log's state may be borrowed.
     pub fn notice_failure(&self) {
         if self.inner.options.fault.has_flush_failed() {
             self.note_failed_flush();
@@ -565,7 +565,7 @@ impl LogDirectory {
         }
     }
 
-    /// Leaves word of a failed flush for the next start, once.
+    /// Writes the marker of a failed flush for the next startup, once.
     fn note_failed_flush(&self) {
         if self.inner.is_noted.replace(true) {
             return;
@@ -577,7 +577,7 @@ impl LogDirectory {
         self.inner.noting.replace(Some(noting));
     }
 
-    /// Waits until word of a failed flush is left, if there is one: before the process ends.
+    /// Waits until the marker of any failed flush is written. Call it before the process exits.
     pub async fn failure_noted(&self) {
         let noting = self.inner.noting.take();
         if let Some(noting) = noting {
@@ -585,7 +585,7 @@ impl LogDirectory {
         }
     }
 
-    /// Lets the directory's tasks see that there is nothing more to do.
+    /// Wakes the directory's tasks, so that they end.
     fn end_tasks(&self) {
         self.inner.scheduling.changed.notify_all();
         self.wake_journal_tasks();
@@ -593,8 +593,8 @@ impl LogDirectory {
         self.inner.removals.changed.notify_all();
     }
 
-    /// Removes, in the background, what earlier processes have put out of use and not removed. Such
-    /// a process may have been killed before it had made the name durable under which it was found.
+    /// Removes, in the background, a directory that an earlier process marked as deleted. That
+    /// process may have been killed before the rename was durable.
     pub fn remove_leftover(&self, directory: PathBuf) {
         let target = Target::Directory {
             path: directory,
@@ -603,13 +603,13 @@ impl LogDirectory {
         self.remove_later(Duration::ZERO, target, Vec::new());
     }
 
-    /// Removes files or a directory after a delay, once nobody reads `segments` any more.
+    /// Removes files or a directory after a delay, once `segments` have no readers.
     pub(super) fn remove_later(&self, delay: Duration, target: Target, segments: Vec<Rc<Segment>>) {
         let at = self.inner.reactor.now() + delay;
         self.inner.removals.add(at, target, segments);
     }
 
-    /// How long the directories of logs that are deleted from now on stay.
+    /// Sets how long the directories of logs that are deleted from now on are kept.
     pub fn set_delete_delay(&self, delay: Duration) {
         self.inner.delete_delay.set(delay);
     }

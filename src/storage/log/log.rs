@@ -1,4 +1,4 @@
-//! The handle of a log, and what is behind it.
+//! A log's handle and its internal state.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -51,17 +51,17 @@ impl OpenLog {
 /// What recovery found.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RecoveryReport {
-    /// The log was made anew.
+    /// The log did not exist, and was created.
     pub created: bool,
     /// Bytes read to find the end.
     pub scanned_bytes: u64,
-    /// There were segments and no checkpoint that can be believed: the scan began with the first.
+    /// There were segments but no valid checkpoint, so the scan began with the first segment.
     pub lost_checkpoint: bool,
-    /// One of the two last checkpoints cannot be read; the other may be the older one.
+    /// One of the two checkpoint slots is unreadable, and it may have been the newer one.
     pub has_spoilt_slot: bool,
-    /// From here to there the checkpoint has records and no segment: the log starts behind them.
+    /// A range of offsets that the checkpoint has, but no segment. The log now starts after it.
     pub missing: Option<(Offset, Offset)>,
-    /// Whole batches and bytes behind the end that were dropped.
+    /// The whole batches, and the bytes, that recovery discarded after the log end.
     pub dropped_batches: u64,
     pub dropped_bytes: u64,
 }
@@ -85,7 +85,7 @@ pub(super) struct LogInner {
     pub(super) state: RefCell<LogState>,
     pub(super) core: RefCell<Core>,
     pub(super) on_progress: OnProgress,
-    /// Told with `on_progress`.
+    /// Notified whenever `on_progress` is called.
     pub(super) progressed: Notify,
     /// Where the directory's scheduler keeps how far the log is written.
     pub(super) slot: Slot,
@@ -95,7 +95,7 @@ pub(super) struct LogInner {
     pub(super) is_closed: Cell<bool>,
     /// See [`Log::begin_leaving`].
     pub(super) is_leaving: Cell<bool>,
-    /// Its end is being taken back: nothing may be appended.
+    /// Nothing may be appended during a truncation.
     pub(super) is_truncating: Cell<bool>,
     /// See [`Log::generation`].
     pub(super) generation: Cell<u64>,
@@ -104,7 +104,7 @@ pub(super) struct LogInner {
     /// Rolls and seals run one after the other.
     pub(super) sealing: Semaphore,
     pub(super) checkpoint: CheckpointFile,
-    /// Bytes of a write, of the last ones more than of those before.
+    /// A moving average of the bytes in a write.
     pub(super) mean_write_size: Cell<u64>,
     pub(super) readers: RefCell<Readers>,
     pub(super) read_ahead: RefCell<Vec<ReadAhead>>,
@@ -121,7 +121,7 @@ pub(super) struct Core {
     /// By base offset; the last one is active. Never empty.
     pub(super) segments: BTreeMap<Offset, Rc<Segment>>,
     pub(super) tail: Tail,
-    /// What the last unit of the submitted part holds, when it ends inside one.
+    /// The submitted bytes of the last unit, if it is only partly filled.
     pub(super) partial_unit: Vec<u8>,
     /// Segments with writes that no flush covers yet.
     pub(super) unflushed: Vec<Rc<Segment>>,
@@ -166,7 +166,7 @@ fn promise(config: &LogConfig) -> Safety {
 }
 
 impl LogInner {
-    /// A log as it was found on disk.
+    /// Creates a log from the state that was found on disk.
     pub(super) fn new(
         directory: &LogDirectory,
         options: OpenLog,
@@ -228,7 +228,7 @@ impl LogInner {
         }
     }
 
-    /// Class P.
+    /// Returns whether the log is power-safe.
     pub(super) fn flushes_before_ack(&self) -> bool {
         promise(&self.config.borrow()) == Safety::PowerLoss
     }
@@ -246,13 +246,13 @@ impl LogInner {
         }
     }
 
-    /// Tells the shard how far the log is. Nothing of the log may be borrowed.
+    /// Reports the log's progress to the shard. None of the log's state may be borrowed.
     pub(super) fn tell_progress(&self) {
         self.progressed.notify_all();
         (self.on_progress)(self.progress());
     }
 
-    /// An error when the log takes no more work.
+    /// Returns an error if the log is closed, or its directory has failed or is full.
     pub(super) fn check_open(&self) -> Result<(), LogError> {
         if self.is_closed.get() {
             return Err(LogError::Closed);
@@ -260,7 +260,7 @@ impl LogInner {
         self.directory.check_works()
     }
 
-    /// An error when the log cannot be read: one whose directory is only full can.
+    /// Returns an error if the log cannot be read. A directory that is only full stays readable.
     pub(super) fn check_readable(&self) -> Result<(), LogError> {
         match self.check_open() {
             Err(LogError::Full { .. }) => Ok(()),
@@ -268,7 +268,7 @@ impl LogInner {
         }
     }
 
-    /// Waits until `condition` holds of the log; an error when it never will.
+    /// Waits until `condition` holds. Returns an error if the directory fails first.
     pub(super) async fn wait_until(
         &self,
         condition: impl Fn(Ends) -> bool,
@@ -285,7 +285,7 @@ impl LogInner {
         }
     }
 
-    /// Adds a batch to the active segment, which has room for it and its offsets.
+    /// Adds a batch to the active segment, whose size and offset limits must allow it.
     pub(super) fn push(self: &Rc<LogInner>, batch: &BorrowedBatch<'_>) {
         assert!(
             batch.last_offset >= batch.base_offset,
@@ -324,10 +324,10 @@ impl LogInner {
 }
 
 impl Log {
-    /// Opens a log, makes it if it is not there, recovers it if it was not stopped cleanly.
+    /// Opens a log. Creates it if it does not exist, and recovers it unless it was stopped cleanly.
     ///
-    /// [`LogError::Corrupt`] when what is on disk cannot be the torn end of a crash: nothing is
-    /// changed then.
+    /// Returns [`LogError::Corrupt`], and changes nothing, if a torn write cannot explain the
+    /// files.
     pub async fn open(
         directory: &LogDirectory,
         options: OpenLog,
@@ -365,13 +365,14 @@ impl Log {
         self.inner.directory.has_failed()
     }
 
-    /// Whether nothing in its directory can be relied on any more. One that is only full is read
-    /// on.
+    /// Returns whether its directory's data can no longer be trusted. A directory that is only full
+    /// stays readable.
     pub fn is_lost(&self) -> bool {
         self.inner.directory.is_lost()
     }
 
-    /// What the partition's state machine reads and changes. Not across an await.
+    /// Borrows what the partition's state machine reads and changes. Do not hold it across an
+    /// await.
     pub fn state(&self) -> RefMut<'_, LogState> {
         self.inner.state.borrow_mut()
     }
@@ -395,16 +396,16 @@ impl Log {
         }
     }
 
-    /// Rolls the segment if the batch does not fit any more. Before the state machine's step:
-    /// the producer snapshot of a roll is that of the state before the batch.
+    /// Rolls the segment if the batch does not fit. Call it before the state machine accepts the
+    /// batch, because the roll's producer snapshot must not include it.
     pub fn prepare_append(&self, plan: &AppendPlan, now: Timestamp) {
         if self.inner.check_open().is_ok() {
             super::write::roll::roll_if_needed(&self.inner, plan, now);
         }
     }
 
-    /// Appends a batch that continues the log; written and flushed behind this call. On a failed
-    /// or closed log it does nothing: that was told. A transactional batch or a marker also updates
+    /// Appends a batch at the log end. It is written and flushed after this call returns. A failed
+    /// or closed log ignores the batch. A transactional batch or a marker also updates
     /// [`Log::state`], which therefore must not be borrowed.
     pub fn append(&self, batch: BatchToAppend) {
         self.append_borrowed(&batch.borrowed());
@@ -432,18 +433,18 @@ impl Log {
         inner.push(batch);
     }
 
-    /// Whether [`Log::append`] appends: the log is not closed, its directory has not failed. While
-    /// it does not, the partition's state machine may append nothing either.
+    /// Returns whether the log is open and its directory has not failed. Otherwise [`Log::append`]
+    /// does nothing, so the partition's state machine must not accept a batch either.
     pub fn takes_batches(&self) -> bool {
         !self.inner.is_closed.get() && !self.inner.directory.has_failed()
     }
 
-    /// Whether it takes no more batches: it is being stopped or deleted.
+    /// Returns whether the log is being stopped or deleted, and accepts no more batches.
     pub fn is_closed(&self) -> bool {
         self.inner.is_closed.get()
     }
 
-    /// How far the records have come.
+    /// Returns the written and the durable end offsets, and any failure.
     pub fn progress(&self) -> LogProgress {
         self.inner.progress()
     }
@@ -462,14 +463,14 @@ impl Log {
         ends.appended.bytes - ends.kill_safe.bytes
     }
 
-    /// The same of all logs of its directory, on all shards: memory that nothing gives back before
-    /// the disk has taken it.
+    /// Returns the unwritten bytes of all logs in its directory, on all shards. Their memory is not
+    /// freed until the disk has written them.
     pub fn unwritten_bytes_of_directory(&self) -> u64 {
         self.inner.directory.unwritten().total()
     }
 
-    /// Whether the disk of its directory has taken nothing of this shard for so long, and owes it
-    /// something.
+    /// Returns whether this shard has pending writes in the log's directory, and none has made
+    /// progress for `time`.
     pub fn is_directory_stuck(&self, time: Duration) -> bool {
         let directory = &self.inner.directory;
         let changed_at = match self.is_directory_out_of_space() {
@@ -487,22 +488,22 @@ impl Log {
         ends.kill_safe.bytes - ends.power_safe.bytes
     }
 
-    /// Asks for a flush of everything written so far, whatever the class.
+    /// Starts a flush of everything written so far, even if the log is kill-safe.
     pub fn flush(&self) {
         self.inner.flush_written();
     }
 
-    /// Flushes everything appended so far, whatever the class, and waits for it.
+    /// Flushes everything appended so far, even if the log is kill-safe, and waits for it.
     pub async fn flush_all(&self) -> Result<(), LogError> {
         self.inner.flush_all().await
     }
 
-    /// Makes durable what is written now, also where the directory is full.
+    /// Makes everything that is written durable, even if the directory is full.
     pub async fn harden(&self) -> Result<(), LogError> {
         super::write::committer::harden(&self.inner).await
     }
 
-    /// Changes the settings; those of the flush class count once a checkpoint has recorded them.
+    /// Changes the settings. Recovery sees a new durability mode once a checkpoint has recorded it.
     pub fn set_config(&self, config: LogConfig) {
         let is_new = *self.inner.config.borrow() != config;
         if is_new {
@@ -538,9 +539,9 @@ impl Log {
         self.read_taking(request, usize::MAX)
     }
 
-    /// As [`Log::read`], and of what it returns only whole batches up to `taken_size_max` bytes are
-    /// taken. The others are only measured and pin no memory. They can be read later, unless the
-    /// log is truncated in between.
+    /// Like [`Log::read`], but returns the bytes of whole batches only up to `taken_size_max`. The
+    /// other batches are only measured, and pin no memory. They can be read later, unless the log
+    /// is truncated in between.
     pub fn read_taking(
         &self,
         request: ReadRequest,
@@ -549,21 +550,21 @@ impl Log {
         reader::read(&self.inner, &request, taken_size_max)
     }
 
-    /// Reads from disk if need be; any read may be given to it.
+    /// Reads from memory, or from disk if necessary.
     pub async fn read_cold(&self, request: ReadRequest) -> Result<ReadBatches, LogError> {
         reader::read_cold(&self.inner, request).await
     }
 
-    /// Waits until so many of the bytes are free that its directory reads for clients as the
-    /// request has to read at once. Who does not want it any more may stop waiting.
+    /// Waits until the directory's budget for client reads has the bytes that the request reads at
+    /// once. Dropping the future cancels the wait.
     pub async fn cold_turn(&self, request: &ReadRequest) -> Turn<'_> {
         Turn::begin(self.inner.directory.cold_reads().turns(), request).await
     }
 
-    /// As [`Log::read_cold`], in its turn, which may have to wait for more bytes if the first batch
-    /// is larger. They are taken until the permit is dropped.
+    /// Like [`Log::read_cold`], with the bytes that `turn` has reserved. It waits for more if the
+    /// first batch is larger. They stay reserved until the permit is dropped.
     ///
-    /// **Invariant:** once begun it is awaited to its end: the disk may still write to its memory.
+    /// **Invariant:** the future is never dropped early, as the disk may still write to its memory.
     pub async fn read_cold_in_turn(
         &self,
         request: ReadRequest,
@@ -573,13 +574,13 @@ impl Log {
         Ok((read.await?.0, turn.permit))
     }
 
-    /// Whether something is being read from the disk of its directory, and nothing has come from
-    /// there for so long.
+    /// Returns whether reads from its directory are in flight, and none has progressed for `time`.
     pub fn is_reading_stuck(&self, time: Duration) -> bool {
         self.inner.directory.cold_reads().are_stuck(time)
     }
 
-    /// Whether to begin one more read from there, which brings nothing while that is stuck.
+    /// Returns whether another disk read may begin. While reads are stuck, one may begin per
+    /// `time`.
     pub fn may_read_cold(&self, time: Duration) -> bool {
         self.inner.directory.cold_reads().may_begin(time)
     }
@@ -604,15 +605,15 @@ impl Log {
         super::read::time_lookup::max_timestamp(&self.inner, end_bound).await
     }
 
-    /// Reads all sealed segments again, no faster than `pace` allows: what is damaged is told and
-    /// counted, once. The error is one of reading at all.
+    /// Verifies all sealed segments, no faster than `pace` allows. Each corruption is logged and
+    /// counted once. An error means that the segments could not be read.
     pub async fn verify(&self, pace: VerifyPace) -> Result<(), LogError> {
         super::read::verification::verify(&self.inner, pace).await
     }
 
-    /// Moves the log's start to the oldest segment that is to be kept by age and size, at most to
-    /// `high_watermark`; `true` if it moved, and then it is durable. `now` is compared with the
-    /// records' timestamps.
+    /// Raises the log start offset to the oldest segment that retention keeps, but not above
+    /// `high_watermark`. Returns whether it rose, in which case it is durable. `now` is compared
+    /// with the records' timestamps.
     pub async fn apply_retention(
         &self,
         high_watermark: Offset,
@@ -635,37 +636,37 @@ impl Log {
         super::retention::log_start::expiry(&self.inner, high_watermark, now).await
     }
 
-    /// Moves the log's start to `offset`, at most to its end, and never back; `true` if it moved.
-    /// That it is there or behind is durable then. Reads below are refused from now on.
+    /// Raises the log start offset to `offset`, but not above the log end, and returns whether it
+    /// rose. On return it is durable, and reads below it are rejected.
     pub async fn raise_log_start(&self, offset: Offset) -> Result<bool, LogError> {
         super::retention::log_start::raise_log_start(&self.inner, offset).await
     }
 
-    /// Takes the segments wholly below the durable log start and `below` out of use; how many.
-    /// Their files are renamed to `.deleted` and go after `file.delete.delay.ms`. Reads under way
-    /// end well.
+    /// Deletes the segments that lie wholly below both `below` and the durable log start offset,
+    /// and returns their number. Their files are renamed to `.deleted`, and removed after
+    /// `file.delete.delay.ms`. Reads in progress can finish.
     pub async fn drop_old_segments(&self, below: Offset) -> Result<usize, LogError> {
         super::retention::log_start::drop_old_segments(&self.inner, below).await
     }
 
-    /// Takes back the batch that contains `offset` and all behind it; gives the log's new end,
-    /// which is durable. [`LogError::OffsetOutOfRange`] below the log's start.
+    /// Removes the batch that contains `offset` and all later batches. Returns the new log end,
+    /// which is durable, or [`LogError::OffsetOutOfRange`] below the log start offset.
     ///
-    /// Nothing may be appended until it returns. Readers get what is before the cut. Retries of
-    /// the batches before the cut are still recognized.
+    /// Nothing may be appended until it returns. The remaining batches stay readable, and retries
+    /// of them are still recognized.
     pub async fn truncate_to(&self, offset: Offset) -> Result<Offset, LogError> {
         super::replica::truncation::truncate_to(&self.inner, offset).await
     }
 
-    /// Clean stop of this log: everything written and flushed, the active segment cut to its size,
-    /// indexes, snapshot and checkpoint written. The log is closed then.
+    /// Stops and closes the log. It writes and flushes all batches, truncates the active segment to
+    /// its data, and writes the indexes, the snapshot and the checkpoint.
     pub async fn stop(&self) -> Result<(), LogError> {
         let stopped = super::stop::stop(&self.inner).await;
         stopped.inspect_err(|error| self.inner.directory.fail_if_flush(error))
     }
 
-    /// Stops and removes the log: its directory is renamed to `<topic>-<n>.<uuid>-delete` when
-    /// this returns, and removed behind that.
+    /// Stops and deletes the log. On return its directory is renamed to
+    /// `<topic>-<n>.<uuid>-delete`, and it is removed later.
     pub async fn delete(&self) -> Result<(), LogError> {
         let deleted = super::stop::delete(&self.inner).await;
         deleted.inspect_err(|error| self.inner.directory.fail_if_flush(error))

@@ -1,7 +1,7 @@
-//! Opening a log: made anew, found as it was stopped, or recovered after a crash (rules 4, 7, 8
-//! and 9).
+//! Opens a log: creates it, loads it after a clean stop, or recovers it after a crash (rules 4, 7,
+//! 8 and 9).
 //!
-//! A clean stop is the case in which the checkpoint names the very end: nothing is left to scan.
+//! After a clean stop, the checkpoint is at the log end, so there is nothing to scan.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -62,13 +62,13 @@ pub(super) struct Opening<'a> {
     pub(super) snapshots: Vec<Offset>,
     /// The `.manifest` files by base offset; `None` for a corrupt one.
     pub(super) manifests: BTreeMap<Offset, Option<SegmentManifest>>,
-    /// Files that were put out of use, with their sizes.
+    /// Files that are marked as deleted, with their sizes.
     pub(super) leftovers: Vec<(PathBuf, u64)>,
     /// The offset of a restart that a crash interrupted.
     pub(super) restart: Option<Offset>,
     /// Segments below this offset were missing at an earlier startup, and are never deleted by one.
     pub(super) missing_end: Offset,
-    /// Something on disk was changed or has to be: the checkpoint is written anew.
+    /// Whether the files have changed or will change, so that the log needs a new checkpoint.
     pub(super) is_changed: bool,
     pub(super) claim: Claim,
     pub(super) truncated: TruncatedFiles,
@@ -155,7 +155,7 @@ pub(super) fn open_at(
     })
 }
 
-/// Returns the checkpoint of `start` as the files bear it out.
+/// Returns the checkpoint of `start`, without the index entries that the files lack.
 fn stored_checkpoint(start: &Start) -> RecoveryCheckpoint {
     let mut checkpoint = start.checkpoint.clone();
     if start.index.is_none() {
@@ -180,19 +180,19 @@ fn count_landmarks(
     }
 }
 
-/// In what state a log was when it was opened.
+/// The state in which a log was found.
 enum Found {
-    /// Not at all: it was made.
+    /// It did not exist, and was created.
     New,
-    /// Recovered without a checkpoint to begin with.
+    /// Recovered without a checkpoint.
     WithoutCheckpoint,
-    /// Recovered from a checkpoint, which is not that of the end.
+    /// Recovered from a checkpoint before the log end.
     Changed,
     AsStopped,
 }
 
-/// Lets an opened log be found. The next recovery may begin where this one did until there is a
-/// newer checkpoint: no start of many logs waits for that, unless there is none at all.
+/// Registers an opened log with its directory. The next recovery can begin at the same checkpoint,
+/// so startup waits for a new one only if the log has none.
 async fn settle(
     log: &Rc<LogInner>,
     found: Found,
@@ -241,7 +241,7 @@ impl<'a> Opening<'a> {
     /// Opens the checkpoint and takes the inventory, after completing an interrupted restart.
     async fn lock_and_list(&mut self) -> Result<Option<OpenCheckpoint>, LogError> {
         loop {
-            // The lock comes before anything is read that the log writes, names too: rule 4.
+            // The lock precedes every read of the log's files, including their names (rule 4).
             let checkpoint = self.open_checkpoint().await?;
             self.prepare_directory().await?;
             let Some(offset) = self.restart.take() else {
@@ -251,7 +251,7 @@ impl<'a> Opening<'a> {
         }
     }
 
-    /// Makes the directory if need be and finds out what is in it.
+    /// Creates the directory if necessary, and lists its files.
     async fn prepare_directory(&mut self) -> Result<(), LogError> {
         let disk = self.directory.disk();
         let failed = |error| LogError::io(&self.path, error);
@@ -262,12 +262,12 @@ impl<'a> Opening<'a> {
                 self.directory
                     .release_predecessor(self.options.key())
                     .await?;
-                // Not those above it: a log directory that is gone is not to come back with this
-                // log alone.
+                // Parents are not created: a missing log directory must not return with only this
+                // log in it.
                 disk.create_dir(&self.path).await.map_err(failed)?;
                 let created = self.write_metadata().await;
                 if created.is_err() {
-                    // No later startup could tell whose it is. The first error is reported.
+                    // No later startup could identify its topic. The first error is reported.
                     let temporary = self.path.join(format!("{PARTITION_METADATA}.tmp"));
                     disk.remove_each(vec![temporary, metadata_path]).await;
                     let _ = disk.remove_dir(&self.path).await;
@@ -296,7 +296,7 @@ impl<'a> Opening<'a> {
         } else {
             let is_segment = |name| matches!(parse_segment_name(name), Some((_, extension::LOG)));
             if entries.iter().any(|entry| is_segment(&entry.name)) {
-                // It is written before any segment is made, and goes with them.
+                // The file is written before the first segment, and deleted only with the segments.
                 let fault = format!(
                     "the file is missing, but the directory has segments; if the records belong to \
                      this topic, recreate the file with the two lines \"version: 0\" and \
@@ -311,11 +311,11 @@ impl<'a> Opening<'a> {
         self.take_inventory(entries).await
     }
 
-    /// Makes a directory without segments the partition's.
+    /// Writes `partition.metadata` into a directory without segments.
     async fn write_metadata(&mut self) -> Result<(), LogError> {
         let (disk, path) = (self.directory.disk(), self.path.join(PARTITION_METADATA));
         self.report.created = true;
-        // Also when the directory was there: a dead process may not have come to this.
+        // An existing directory needs this too: a crash may have preceded the sync of its name.
         let synced = disk.sync_dir(self.directory.path()).await;
         synced.map_err(|error| LogError::flush(self.directory.path(), error))?;
         let text = encode_partition_metadata(self.options.topic_id);
@@ -333,8 +333,8 @@ impl<'a> Opening<'a> {
         String::from_utf8(bytes).map_err(|error| LogError::corrupt(path, 0, error.to_string()))
     }
 
-    /// Scans what is behind the recovery point, cuts where the valid batches end, and builds the
-    /// log's state.
+    /// Scans the batches after the recovery point, truncates the log where the valid ones end, and
+    /// builds the log's state.
     async fn recover(&mut self, start: Start) -> Result<(LogState, Core), OpenError> {
         let checkpoint = &start.checkpoint;
         let first_scanned = checkpoint.segment_base_offset;
@@ -383,15 +383,15 @@ impl<'a> Opening<'a> {
         }
         let active = active.expect("the last segment scanned is the end");
         if self.is_changed {
-            // The dead process may not have come to syncing the names of what it made, or of what
-            // it had removed in a truncation.
+            // The crashed process may not have synced the names of the files that it created, or
+            // removed in a truncation.
             let synced = self.directory.disk().sync_dir(&self.path).await;
             synced.map_err(|error| LogError::flush(&self.path, error))?;
         }
         self.check_start(&mut state);
         let first = *segments.keys().next().expect("a log has a segment");
         self.start_with(first, &mut state);
-        // The scan may have begun before the start.
+        // The scan may have begun before the log start offset.
         state.epochs.truncate_from_start(state.log_start_offset);
         let core = Core {
             segments,
@@ -412,7 +412,7 @@ impl<'a> Opening<'a> {
         );
     }
 
-    /// As with Kafka a log starts with its first segment: else its start were out of range.
+    /// Raises the log start offset to the first segment, as Kafka does, so that it is in range.
     fn start_with(&mut self, first: Offset, state: &mut LogState) {
         if state.log_start_offset < first {
             self.is_changed = true;
@@ -427,8 +427,8 @@ impl<'a> Opening<'a> {
         }
     }
 
-    /// Puts out of use what lies below the log's start, which is durable: the process that moved it
-    /// may have died before it had renamed all of these.
+    /// Marks the segments below the durable log start offset as deleted. The process that raised it
+    /// may have crashed before it renamed them all.
     async fn drop_below(
         &mut self,
         segments: &mut BTreeMap<Offset, Rc<Segment>>,
@@ -454,9 +454,8 @@ impl<'a> Opening<'a> {
         Ok(())
     }
 
-    /// Puts the snapshots of earlier stops out of use. A truncation goes back to those at the start
-    /// of a segment, and Kafka's tools look for the newest (its `removeStraySnapshots` leaves the
-    /// same).
+    /// Discards the snapshots of earlier stops. Like Kafka's `removeStraySnapshots`, it keeps those
+    /// at the start of a segment, which truncation needs, and the newest, which Kafka's tools read.
     fn drop_snapshots(&mut self, segments: &BTreeMap<Offset, Rc<Segment>>) {
         let newest = self.snapshots.iter().max().copied();
         let is_kept = |offset: &Offset| segments.contains_key(offset) || Some(*offset) == newest;
@@ -465,10 +464,10 @@ impl<'a> Opening<'a> {
         self.leftovers.extend(paths.map(|path| (path, 0)));
     }
 
-    /// Removes empty files between others. A dead process may have opened such a file for a new
-    /// segment so late that the next one had looked at the names before, and went on elsewhere. It
-    /// would part the log, or end it. The first file of all is never one, and may be empty: Kafka's
-    /// compaction leaves it for the log's start.
+    /// Removes empty segment files between others, which would split or end the log. A dying
+    /// process can create one after its successor has listed the directory and rolled at another
+    /// offset. The first file is kept: Kafka's compaction leaves an empty one for the log start
+    /// offset.
     async fn remove_strays(&mut self, first_scanned: Offset) -> Result<(), LogError> {
         let bases = self.files.keys();
         let ends = [bases.clone().next(), bases.clone().next_back()].map(Option::<&_>::copied);
@@ -511,8 +510,8 @@ impl<'a> Opening<'a> {
         Ok(())
     }
 
-    /// Scans and cuts one segment, behind which there are files of `later` ones; `true` when the
-    /// log ends in it.
+    /// Scans and truncates one segment, which the segments in `later` follow. Also returns whether
+    /// the log ends in it.
     async fn recover_segment(
         &mut self,
         state: &mut LogState,
@@ -581,7 +580,7 @@ impl<'a> Opening<'a> {
         Ok((segment, true))
     }
 
-    /// Opens a segment, once the last write of whoever had it is over (rule 4).
+    /// Opens a segment, once the previous process's last write to it has completed (rule 4).
     pub(super) async fn open_segment(&self, path: &Path) -> Result<File, LogError> {
         let disk = self.directory.disk();
         let opened = disk
@@ -590,9 +589,9 @@ impl<'a> Opening<'a> {
         opened.map_err(|error| LogError::io(path, error))
     }
 
-    /// Writes what belongs to a segment that another one follows: the dead process may have come to
-    /// making that one and not to the indexes of this, nor to the producers at its end. To those a
-    /// truncation goes back when the segments before it are gone.
+    /// Writes a sealed segment's indexes, and the producer snapshot at its end. The crashed process
+    /// may have created the next segment before it wrote them. A truncation needs that snapshot
+    /// once the earlier segments are deleted.
     async fn write_sealed_files(
         &self,
         index: &SegmentIndex,
@@ -610,7 +609,7 @@ impl<'a> Opening<'a> {
         written.map_err(|error| LogError::replacing(&path, error))
     }
 
-    /// Removes the segments behind the end, and the snapshots of states that are gone.
+    /// Removes the segments and snapshots after the log end.
     pub(super) async fn drop_behind(
         &mut self,
         later: &[Offset],
@@ -633,7 +632,7 @@ impl<'a> Opening<'a> {
         remove_files(self.directory.disk(), &self.path, names).await
     }
 
-    /// What the unit holds in which the log ends: the next write begins with it.
+    /// Returns the bytes of the log's partly filled last unit, with which the next write begins.
     async fn partial_unit(&self, active: &Segment) -> Result<Vec<u8>, LogError> {
         let size = active.size.get();
         let start = align_down(size);

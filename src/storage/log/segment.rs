@@ -1,4 +1,4 @@
-//! One segment of a log: its file, its indexes, how far it is written.
+//! One segment of a log: its file, its indexes and the progress of its writes.
 
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use super::segment_state::{Phase, Preparation, Presence, SegmentState};
 use super::write::allocate_ahead::Allocation;
 use super::zero_copy::CachedSegment;
 
-/// How long the writes of a killed process are waited for.
+/// How long recovery waits for the writes of a killed process.
 pub(super) const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 
 const UNIT: u64 = WRITE_UNIT as u64;
@@ -40,7 +40,7 @@ pub mod extension {
     pub(crate) const RESTART: &str = "restart";
     /// Records that the log start offset rose to this offset because segments were missing.
     pub(crate) const MISSING: &str = "missing";
-    /// Added to the name of a file that is out of use and about to be removed.
+    /// Added to the name of a deleted file until it is removed.
     pub const DELETED: &str = "deleted";
 
     /// Every sealed segment has these.
@@ -86,20 +86,19 @@ pub(super) struct Segment {
     pub(super) index: RefCell<Option<Rc<RefCell<SegmentIndex>>>>,
     pub(super) index_facts: Cell<FileFacts>,
     pub(super) aborted: RefCell<AbortIndex>,
-    /// When the segment was made, for rolling by time without timestamps.
+    /// When the segment was created, for rolling by time without timestamps.
     pub(super) created_at: Cell<Timestamp>,
     /// When it was last appended to, for retention by time without timestamps. A segment found on
     /// disk counts from when it was found.
     pub(super) modified_at: Cell<Timestamp>,
-    /// Largest timestamp and the last offset of the batch that has it, once known: only of a
-    /// segment that takes no more batches.
+    /// The largest timestamp, and the last offset of its batch. Set only after the last append.
     pub(super) max_timestamp: Cell<Option<(Timestamp, Offset)>>,
-    /// No batch has a later one: not only its time index says so.
+    /// Whether the batches confirm that timestamp, and not only the time index.
     pub(super) is_max_timestamp_sure: Cell<bool>,
     pub(super) state: Cell<SegmentState>,
     /// Present if the cleaner wrote the segment.
     pub(super) manifest: Cell<Option<SegmentManifest>>,
-    /// Reads of its file under way.
+    /// The number of reads of its file that are in progress.
     pub(super) reader_count: Cell<usize>,
     /// Its part of the directory's budget for blocks that are allocated ahead.
     pub(super) ahead_size: Cell<u64>,
@@ -120,7 +119,7 @@ impl Segment {
         segment
     }
 
-    /// A segment that takes no more batches, as found on disk.
+    /// Creates a sealed segment from a file that was found on disk.
     pub(super) fn sealed(
         base_offset: Offset,
         size: u64,
@@ -151,7 +150,7 @@ impl Segment {
         })
     }
 
-    /// Makes a segment found on disk the one that takes the next batches.
+    /// Makes a segment that was found on disk the active one.
     pub(super) fn activate(&self, file: File, index: SegmentIndex, now: Timestamp) {
         self.reopen(index, now);
         self.file.replace(Some(file));
@@ -227,8 +226,7 @@ impl Segment {
         self.cached.borrow().clone()
     }
 
-    /// Notes the largest timestamp of a segment that takes no more batches, from an index that has
-    /// seen all of them.
+    /// Records the largest timestamp after the last append, from an index that covers all batches.
     pub(super) fn remember_max_timestamp(&self, index: &SegmentIndex) {
         let latest = (index.max_timestamp, index.max_timestamp_offset);
         self.max_timestamp.set(Some(latest));
@@ -253,14 +251,14 @@ impl Segment {
         }
     }
 
-    /// Nobody finds the segment any more; reads under way go on.
+    /// Marks the segment as dropped. No new read can find it, but those in progress continue.
     pub(super) fn take_out_of_use(&self) {
         self.change(|it| it.presence = Presence::Dropped);
         self.file.replace(None);
         self.index.replace(None);
     }
 
-    /// Waits until nobody reads the file. Of a dropped segment, that holds from then on.
+    /// Waits until the file has no readers. A dropped segment gets no new ones.
     pub(super) async fn unread(&self) {
         loop {
             let changed = self.changed.notified();
@@ -277,7 +275,7 @@ impl Segment {
     }
 }
 
-/// A read of a segment's file under way.
+/// A read of a segment's file that is in progress.
 pub(super) struct ReadLease(Rc<Segment>);
 
 impl Drop for ReadLease {
@@ -289,7 +287,7 @@ impl Drop for ReadLease {
     }
 }
 
-/// Bytes of one write at most: beyond 1 MiB the device gains nothing.
+/// The most bytes in one write. Larger writes gain no throughput.
 pub(super) const WRITE_SIZE_MAX: u64 = 1 << 20;
 
 /// The start of the unit that contains `position`.

@@ -37,8 +37,8 @@ macro_rules! real_directory {
     };
 }
 
-/// Real directories: ours of class P with several segments, killed; ours of class K; Kafka's with
-/// indexes; Kafka's with transactions.
+/// Real directories: Ringlog's power-safe one with several segments, killed; its kill-safe one;
+/// Kafka's with indexes; Kafka's with transactions.
 const REAL: [&[(&str, &[u8])]; 4] = [
     real_directory!(
         "data/format-1/power-safe-0",

@@ -280,7 +280,7 @@ impl Actor {
         Ok(())
     }
 
-    /// What one replica's is: in class P what is durable.
+    /// Returns a single replica's high watermark, which is the durable end in power-safe mode.
     fn high_watermark(&self) -> Offset {
         match self.shared.config.flush_before_ack {
             true => self.log.durable_end(),

@@ -1,4 +1,4 @@
-//! Logs that Kafka wrote, with what its compaction leaves: taken over, read, recovered, damaged.
+//! Imports, reads, recovers and corrupts logs that Kafka has written and compacted.
 
 use ringlog_base::batch::HEADER_SIZE;
 use ringlog_formats::log_state::{ProducerState, encode_partition_metadata};
@@ -113,7 +113,7 @@ fn a_log_of_kafkas_is_read_across_its_gaps_and_goes_on_without() {
         expected.push(END);
         check_reads(&log, &expected).await;
     });
-    // It was killed: what was appended is recovered behind the gaps.
+    // After the kill, recovery finds the appended batches after the gaps.
     run(&sim, |reactor| async move {
         let (_, log) = open(&reactor, small_segments()).await;
         assert_eq!(log.state().log_end_offset, END + 1);

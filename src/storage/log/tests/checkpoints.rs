@@ -102,7 +102,7 @@ fn a_log_whose_first_segments_are_gone_starts_with_the_next() {
     }
 }
 
-/// Seed 881890: readers came to a hole behind the segment that had stayed, and never past it.
+/// Readers must not stop at a gap after the segment that was not deleted.
 #[test]
 fn what_a_damaged_checkpoint_brings_back_after_a_failed_drop_has_no_hole() {
     let sim = Rc::new(simulation(4));
@@ -382,8 +382,8 @@ fn without_a_checkpoint_a_damaged_file_of_epochs_costs_no_record() {
     });
 }
 
-/// The first checkpoint of a log that had none spoke of a time at offset 0: with an empty segment
-/// behind that, the next stop found it out of place.
+/// The first checkpoint of a log that had none must not have a timestamp at offset 0. With an empty
+/// segment after it, the next stop would reject that entry.
 #[test]
 fn a_log_that_lost_its_checkpoint_and_is_killed_at_once_can_be_stopped() {
     let sim = simulation(11);

@@ -1,5 +1,5 @@
-//! Damaged indexes of sealed segments: they cost nobody a record, neither a reader nor by
-//! retention.
+//! Corrupt indexes of sealed segments never hide a record from a reader, or let retention delete
+//! it.
 
 use ringlog_base::metrics::ShardCounter;
 use ringlog_runtime::io::sim::Simulation;
@@ -254,7 +254,7 @@ fn a_flipped_bit_in_the_newest_index_costs_nobody_a_record() {
     flip_in_the_newest_index(true);
 }
 
-/// Its files have the first entries, recovery finds the others behind the checkpoint.
+/// The index files have the first entries, and recovery finds the others after the checkpoint.
 #[test]
 fn a_flipped_bit_before_what_recovery_finds_costs_nobody_a_record() {
     flip_in_the_newest_index(false);
@@ -312,7 +312,7 @@ fn flip_in_the_newest_index(is_checkpointed: bool) {
     }
 }
 
-/// The index is made anew from the segment.
+/// The index is rebuilt from the segment.
 #[test]
 fn a_damaged_index_costs_nobody_a_record_on_a_full_disk() {
     let (sim, first) = written();

@@ -43,7 +43,7 @@ fn too_old_goes_by_the_newest_record_of_a_segment() {
         }
         log.flush_all().await.unwrap();
         assert!(log.apply_retention(10, now).await.unwrap());
-        // The third segment is old too, but behind one that is not.
+        // The third segment is old too, but follows one that is not.
         assert_eq!(start_of(&log), 3);
         assert!(!log.apply_retention(10, now).await.unwrap());
         assert!(log.apply_retention(10, now + 1).await.unwrap());
@@ -51,7 +51,7 @@ fn too_old_goes_by_the_newest_record_of_a_segment() {
     });
 }
 
-/// Seeds 924351 and 929232, where damage had taken the times: their age was counted from 1970.
+/// If corruption has removed a segment's timestamps, its age must not count from 1970.
 #[test]
 fn segments_without_times_that_recovery_has_sealed_are_as_old_as_the_recovery() {
     let sim = simulation(2);

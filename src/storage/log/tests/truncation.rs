@@ -98,7 +98,7 @@ fn to_where_the_leaders_epoch_ended() {
 fn nothing_of_the_old_end_comes_back_after_a_power_cut() {
     let sim = simulation(32);
     run(&sim, |reactor| async move {
-        // One segment: the cut is inside of it, valid batches behind it.
+        // One segment: the truncation is inside it, and valid batches follow.
         let (_directory, log) = open(&reactor, LogConfig::default()).await;
         append(&reactor, &log, 20).await;
         assert_eq!(log.truncate_to(4).await.unwrap(), 4);

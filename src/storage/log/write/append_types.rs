@@ -1,4 +1,4 @@
-//! What is appended, and how far an append has come.
+//! The batches that are appended to a log, and the progress of their writes.
 
 use bytes::Bytes;
 use ringlog_base::batch::{HEAD_SIZE, ValidatedBatch};
@@ -6,7 +6,7 @@ use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::log::LogError;
 
-/// What must be known of a batch before its offsets are: whether it still fits into the segment.
+/// The facts that decide whether a batch fits into the segment, before it has offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AppendPlan {
     /// Bytes of the whole batch.
@@ -15,7 +15,7 @@ pub struct AppendPlan {
     pub max_timestamp: Timestamp,
 }
 
-/// A validated batch with its place in the log.
+/// A validated batch with its offsets.
 #[derive(Clone, Debug)]
 pub struct BatchToAppend {
     /// First bytes of the batch, with its base offset and leader epoch filled in.
@@ -61,14 +61,14 @@ impl BorrowedBatch<'_> {
     }
 }
 
-/// How far the records of a log have come. Told whenever one of it advances.
+/// A log's written and durable end offsets. It is reported whenever a field changes.
 #[derive(Clone, Debug)]
 pub struct LogProgress {
     /// Every record before it is in a journal or a segment: survives the death of this process.
     pub written_end: Offset,
     /// Every record before it was flushed: survives a power cut. At most `written_end`.
     pub durable_end: Offset,
-    /// The log has failed for good; the ends above do not move any more.
+    /// The log has failed permanently, so both ends are final.
     pub failed: Option<LogError>,
 }
 

@@ -20,10 +20,9 @@ use crate::log::{BrokenRule, LogDirectory, LogError};
 /// waits for one.
 const FILE_SYNCS_IN_FLIGHT_MAX: usize = 64;
 
-/// The device is flushed when logs that do not wait for flushes have left so many bytes in its
-/// volatile cache, per directory and shard. Else the next flush that somebody needs would take as
-/// long as all of them, and everybody's writes with it.
-/// `shard.flush.step.bytes` replaces this default.
+/// The device is flushed when a shard's kill-safe logs in one directory have left this many bytes
+/// in its volatile cache. Otherwise the next required flush would have to persist them all, and
+/// would delay every write. `shard.flush.step.bytes` replaces this default.
 const CACHED_BYTES_MAX: usize = 16 << 20;
 
 /// One shard's syncs and flushes in one log directory.
@@ -66,7 +65,7 @@ impl LogDirectory {
         self.committer().allows_dsync.get() && !self.is_low_on_space()
     }
 
-    /// Notes that the device has `size` more bytes that no flush is due for.
+    /// Counts `size` more bytes in the device's cache for which no flush is due.
     pub(super) fn add_cached(&self, size: usize) {
         let committer = self.committer();
         committer.cached_bytes.update(|it| it + size);
@@ -166,7 +165,7 @@ pub(in crate::log) async fn harden(log: &Rc<LogInner>) -> Result<(), LogError> {
 async fn sync_unflushed(log: &LogInner) -> Result<(), LogError> {
     let mut unflushed = Vec::from_iter(log.core.borrow().segments.values().cloned());
     unflushed.retain(|it| it.end_offset.get() > log.ends().synced.end);
-    // The last one may have found no room for a file.
+    // The last segment may have no file, for lack of space.
     for file in unflushed.iter().filter_map(|it| it.open_file()) {
         let synced = file.sync_data().await;
         synced.map_err(|error| LogError::flush(file.path(), error))?;

@@ -10,15 +10,14 @@ use super::measure::measure_once;
 use crate::log::failed_flush::note_failed_flush;
 use crate::log::{DirectoryOptions, Journals, LogError};
 
-/// The file whose fdatasync flushes the device (rule 5); the shard follows. One per log directory
-/// and shard: several at once could not replace the same.
+/// The prefix of the file whose fdatasync flushes the device (rule 5). The shard's number follows,
+/// because several shards could not replace one file at the same time.
 const FLUSH_FILE_PREFIX: &str = ".ringlog-flush-";
 
-/// How old the flush file may become. ext4 tells by the number of the transaction that last changed
-/// a file whether its sync has to flush the device, and the numbers come round: before Linux 6.14,
-/// 2^31 transactions later, it flushes nothing and reports success (`fs/jbd2/journal.c`,
-/// `jbd2_trans_will_send_data_barrier`). With a thousand transactions a second that is after 25
-/// days.
+/// The age at which the flush file is recreated. ext4 decides from the number of the transaction
+/// that last changed a file whether its sync must flush the device. Before Linux 6.14, that number
+/// wraps after 2^31 transactions, and the sync then succeeds without a flush (`fs/jbd2/journal.c`,
+/// `jbd2_trans_will_send_data_barrier`). At 1,000 transactions a second, that takes 25 days.
 pub(in crate::log) const FLUSH_FILE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Makes the shard's flush file, flushes for the first time since a crash, and measures a new disk.

@@ -1,5 +1,5 @@
-//! From one segment to the next. Appends never wait for it: they go to the tail, and the writes
-//! follow when the new file is there.
+//! Rolls to a new segment. Appends never wait for that: they go to the tail, and are written once
+//! the new file exists.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_state::SegmentState;
 use crate::log::{AppendPlan, BrokenRule, Landmark, LogError};
 
-/// Largest last offset less base offset of a segment: index entries hold it in 32 bits.
+/// The largest offset relative to a segment's base offset. Index entries hold it in 32 bits.
 pub(in crate::log) const RELATIVE_OFFSET_MAX: i64 = i32::MAX as i64;
 
 /// Rolls when the next batch does not belong into the active segment any more (Kafka's
@@ -48,8 +48,8 @@ fn should_roll(log: &LogInner, active: &Segment, plan: &AppendPlan, now: Timesta
         || last_offset - active.base_offset > RELATIVE_OFFSET_MAX
 }
 
-/// Begins a new segment behind the active one, which has records; gives the new one. Not between
-/// the state machine's step and its append.
+/// Starts and returns a new segment after the active one, which must have records. It must not run
+/// between the state machine's acceptance of a batch and the append.
 pub(in crate::log) fn roll(
     log: &Rc<LogInner>,
     active: &Rc<Segment>,
@@ -84,14 +84,14 @@ pub(in crate::log) fn roll(
     segment
 }
 
-/// A file that cannot be made or sealed fails the directory, as a failed write does.
+/// Fails the directory if a file cannot be created or sealed, as after a failed write.
 async fn report(log: Rc<LogInner>, work: impl Future<Output = Result<(), LogError>>) {
     if let Err(error) = log.directory.working(Work::SegmentRolls, work).await {
         log.directory.fail(&error);
     }
 }
 
-/// Makes a segment's file, and the snapshot of the producers at its start.
+/// Creates a segment's file, and the producer snapshot at its base offset.
 pub(in crate::log) async fn create(
     log: Rc<LogInner>,
     segment: Rc<Segment>,
@@ -126,7 +126,7 @@ async fn make_file(log: &LogInner, path: &Path) -> Result<File, LogError> {
     let opened = log.space_wait().retry(open).await;
     let file = opened.map_err(failed)?;
     if file.size() > 0 {
-        // Left over from a log that was longer before it was cut.
+        // The file is left over from before a truncation.
         file.set_size(0).await.map_err(failed)?;
         // Otherwise a power loss could bring its bytes back among the new ones (rule 7).
         let synced = file.sync_all().await;
@@ -151,14 +151,14 @@ async fn fill_with_old_batches(log: &LogInner, file: &File) -> std::io::Result<(
     file.sync_all().await
 }
 
-/// Brings a segment that takes no more batches into its final form: durable, cut to its size, its
-/// indexes written. The recovery point may pass it only afterwards.
+/// Makes a segment durable after its last append, truncates it to its data and writes its indexes.
+/// The recovery point may pass it only afterwards.
 async fn seal(
     log: Rc<LogInner>,
     segment: Rc<Segment>,
     durable_target: u64,
 ) -> Result<(), LogError> {
-    // In its turn only when it is written: the writes may wait for the segments before it.
+    // The permit is taken afterwards, because the writes may wait for earlier segments to seal.
     log.write_to(durable_target).await?;
     let _sealing = log.sealing.acquire(1).await;
     log.flush_to(durable_target).await?;
@@ -178,7 +178,7 @@ async fn seal(
     Ok(())
 }
 
-/// Cuts a wholly written segment to its logical size.
+/// Truncates a fully written segment's file to its data, and syncs it.
 pub(in crate::log) async fn finish_file(log: &LogInner, segment: &Segment) -> Result<(), LogError> {
     assert!(segment.is_all_written(), "only what is written is cut");
     segment.prepared(log).await?;

@@ -1,5 +1,5 @@
-//! The newest batches of a log, in memory: at once the queue of what is to be written and what
-//! fetches near the end are served from.
+//! The newest batches of a log, in memory. They are both the queue of pending writes and the cache
+//! for fetches near the log end.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -16,8 +16,8 @@ use crate::log::read::read_types::{ReadBatches, ReadRequest, ReadSource, Rest};
 use crate::log::schedule::{Mark, Run};
 use crate::log::segment::Segment;
 
-/// A body up to this size is copied into a chunk: a slice of it would pin its request's frame,
-/// which may be far larger, and a response would have two pieces for few bytes.
+/// A body up to this size is copied into a chunk. A slice would pin its request's frame, which may
+/// be far larger, and a response would need two buffers for few bytes.
 pub const COPIED_BODY_SIZE_MAX: usize = 4096;
 
 /// Heads and small bodies are put into chunks of this size.
@@ -80,7 +80,7 @@ impl CachedBatch {
 #[derive(Default)]
 pub(in crate::log) struct Tail {
     batches: VecDeque<CachedBatch>,
-    /// Batches that were taken back and that the budget still counts, all before the others.
+    /// The batches that were dropped, but that the budget still counts. They precede the others.
     forgotten_count: usize,
     first_number: u64,
     /// The first batch that is not wholly written.
@@ -236,8 +236,8 @@ impl Tail {
         }
     }
 
-    /// Whole batches from the one that contains `request.offset`, which must be here: pieces up to
-    /// `taken_size_max` bytes, the rest measured.
+    /// Reads whole batches from the one that contains `request.offset`, which must be in the tail.
+    /// Beyond `taken_size_max` bytes, they are only measured.
     pub(in crate::log) fn read(&self, request: &ReadRequest, taken_size_max: usize) -> ReadBatches {
         let first = self.index_of(request.offset);
         let mut read = ReadBatches {

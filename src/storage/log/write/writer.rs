@@ -20,9 +20,9 @@ use crate::log::segment::{Segment, WRITE_SIZE_MAX, align_down, align_up};
 use crate::log::segment_state::Preparation;
 use crate::log::{BrokenRule, LogError};
 
-/// Segments of a log that are written and not sealed, before nothing more is written. To seal one
-/// takes several flushes, which a fast producer of small segments outruns: they would stay open,
-/// and no checkpoint would pass them, so that nothing could be deleted either.
+/// A log's writes pause while it has this many unsealed segments. Sealing takes several flushes, so
+/// a fast producer of small segments would outrun it. They would then stay open, and no checkpoint
+/// could pass them, so nothing could be deleted either.
 pub(in crate::log) const UNSEALED_SEGMENTS_MAX: usize = 4;
 
 const COPIED_SIZE_MIN: u64 = 64 << 10;
@@ -169,7 +169,7 @@ fn fill(
     (buffer.finish(), end)
 }
 
-/// Whether too many segments before this one are not sealed. Each that is sealed calls again.
+/// Returns whether too many earlier segments are unsealed. Each seal retries the writes.
 pub(in crate::log) fn is_sealing_behind(core: &Core, segment: &Segment) -> bool {
     let before = core.segments.range(..segment.base_offset).rev();
     // One may be sealed ahead of those before it.
