@@ -16,13 +16,14 @@ pub enum Release {
     V0_6,
     V0_7,
     V0_8,
+    V0_9,
 }
 
 impl Release {
-    pub const CURRENT: Release = Release::V0_8;
+    pub const CURRENT: Release = Release::V0_9;
 
     /// Oldest first.
-    pub const ALL: [Release; 7] = [
+    pub const ALL: [Release; 8] = [
         Release::V0_2,
         Release::V0_3,
         Release::V0_4,
@@ -30,6 +31,7 @@ impl Release {
         Release::V0_6,
         Release::V0_7,
         Release::V0_8,
+        Release::V0_9,
     ];
 
     pub const fn name(self) -> &'static str {
@@ -41,6 +43,7 @@ impl Release {
             Release::V0_6 => "0.6.0",
             Release::V0_7 => "0.7.0",
             Release::V0_8 => "0.8.0",
+            Release::V0_9 => "0.9.0",
         }
     }
 
@@ -57,7 +60,8 @@ impl Release {
             | Release::V0_5
             | Release::V0_6
             | Release::V0_7
-            | Release::V0_8 => 33,
+            | Release::V0_8
+            | Release::V0_9 => 33,
         }
     }
 
@@ -70,6 +74,7 @@ impl Release {
             Release::V0_6 => 3,
             Release::V0_7 => 4,
             Release::V0_8 => 5,
+            Release::V0_9 => 6,
         }
     }
 

@@ -145,6 +145,7 @@ mod tests {
             ("0.5.0", "", Release::V0_5),
             ("0.6.0", "", Release::V0_6),
             ("0.7.0", "", Release::V0_7),
+            ("0.8.0", "", Release::V0_8),
             (RELEASE, "33", Release::V0_3),
             (RELEASE, "", Release::CURRENT),
             ("0.10.1", "", Release::CURRENT),

@@ -65,7 +65,7 @@ pub struct FormatArgs {
     /// read it; pass the same on every controller [default: 4.4]
     #[arg(short, long, value_name = "VERSION", value_parser = FeatureLevel::parse_release)]
     release_version: Option<FeatureLevel>,
-    /// Set metadata.version like --release-version, set ringlog.version (with 4, Ringlog 0.7.0 can
+    /// Set metadata.version like --release-version, set ringlog.version (with 5, Ringlog 0.8.0 can
     /// read the metadata; each lower level, down to 0, adds the release before), or check the level
     /// of another feature (repeatable)
     #[arg(short, long, value_name = "FEATURE=LEVEL", value_parser = FeatureLevel::parse)]

@@ -45,6 +45,7 @@ fn feature_version(release: Release) -> u64 {
         Release::V0_6 => 4,
         Release::V0_7 => 5,
         Release::V0_8 => 6,
+        Release::V0_9 => 7,
     }
 }
 

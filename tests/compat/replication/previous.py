@@ -19,8 +19,9 @@ COMMITS = {
     "0.5.0": "b1561e0",
     "0.6.0": "9db3cb9b",
     "0.7.0": "7b5815ba",
+    "0.8.0": "c62e7891",
 }
-LATEST = "0.7.0"
+LATEST = "0.8.0"
 PROGRAMS = ROOT / "target" / "releases"
 
 

@@ -32,7 +32,8 @@ const RELEASE_0_4: [i16; 4] = [33, 2, 1, 1];
 pub(crate) const RELEASE_0_5: [i16; 4] = [33, 2, 1, 2];
 pub(crate) const RELEASE_0_6: [i16; 4] = [33, 2, 1, 3];
 pub(crate) const RELEASE_0_7: [i16; 4] = [33, 2, 1, 4];
-pub(crate) const FINALIZED: [i16; 4] = [33, 2, 1, 5];
+pub(crate) const RELEASE_0_8: [i16; 4] = [33, 2, 1, 5];
+pub(crate) const FINALIZED: [i16; 4] = [33, 2, 1, 6];
 
 pub(crate) fn levels(wire: &mut Wire) -> [i16; 4] {
     let request = ApiVersionsRequest::default()
@@ -85,7 +86,7 @@ fn only_a_complete_and_confirmed_request_finalizes_a_single_node() {
     for updates in [
         &[(METADATA, 30, 1)][..],
         &[(METADATA, 34, 1)],
-        &[(RINGLOG, 6, 1)],
+        &[(RINGLOG, 7, 1)],
         &[(RINGLOG, -1, 1)],
         &[(RINGLOG, 1, 1), (METADATA, 27, 1)],
         &[(METADATA, 33, 2)],
@@ -212,6 +213,8 @@ fn a_cluster_is_finalized_only_while_every_node_runs() {
     assert_eq!(update(&mut cluster.connect(2), &[(RINGLOG, 4, 1)]), 0);
     assert_eq!(levels(&mut cluster.connect(2)), RELEASE_0_7);
     assert_eq!(update(&mut cluster.connect(2), &[(RINGLOG, 5, 1)]), 0);
+    assert_eq!(levels(&mut cluster.connect(2)), RELEASE_0_8);
+    assert_eq!(update(&mut cluster.connect(2), &[(RINGLOG, 6, 1)]), 0);
     assert_eq!(levels(&mut cluster.connect(2)), FINALIZED);
     wait_for("node 1 to apply the change", || {
         (levels(&mut cluster.connect(1)) == FINALIZED).then_some(())
@@ -225,6 +228,7 @@ fn a_cluster_formatted_for_an_earlier_release_has_its_features() {
     check_formatted_with("ringlog.version=2", RELEASE_0_5);
     check_formatted_with("ringlog.version=3", RELEASE_0_6);
     check_formatted_with("ringlog.version=4", RELEASE_0_7);
+    check_formatted_with("ringlog.version=5", RELEASE_0_8);
 }
 
 fn check_formatted_with(feature: &str, expected: [i16; 4]) {
@@ -250,6 +254,7 @@ fn the_finalizing_record_has_its_own_version() {
         (RINGLOG, 3, b"\x01\x07\x04\x0fringlog.version\x06"),
         (RINGLOG, 4, b"\x01\x07\x05\x0fringlog.version\x08"),
         (RINGLOG, 5, b"\x01\x07\x06\x0fringlog.version\x0a"),
+        (RINGLOG, 6, b"\x01\x07\x07\x0fringlog.version\x0c"),
     ] {
         let name = name.into();
         let record = MetadataRecord::Feature(FeatureRecord { name, level });

@@ -17,6 +17,8 @@ fn every_broker_voter_and_observer_must_run_this_release() {
     check_upgrade(Release::V0_6, Release::V0_7);
     check_upgrade(Release::V0_6, Release::V0_8);
     check_upgrade(Release::V0_7, Release::V0_8);
+    check_upgrade(Release::V0_7, Release::V0_9);
+    check_upgrade(Release::V0_8, Release::V0_9);
 }
 
 #[test]
