@@ -25,8 +25,7 @@ pub(crate) fn client(url: &Url, may_use_proxy: bool) -> Result<Client> {
 /// As [`client`], for further settings.
 pub(crate) fn builder(url: &Url, may_use_proxy: bool) -> ClientBuilder {
     // It fails only if a provider is installed already.
-    #[allow(deprecated, reason = "ring lacks only post-quantum key exchange")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let mut builder = Client::builder()
         .user_agent(concat!("ringlog-monitor/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())

@@ -10,8 +10,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use ring::hmac::{self, HMAC_SHA256, Key};
-use ring::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::hmac::{self, HMAC_SHA256, Key};
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -3,10 +3,10 @@
 use std::fmt::Write;
 
 use anyhow::{Context, Result, ensure};
+use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use lettre::Message;
 use lettre::message::{Mailboxes, header};
-use ring::hmac;
 use ringlog::cli::escape_control;
 use serde_json::{Value, json};
 use url::Url;

@@ -1,6 +1,6 @@
 //! The quantities that have a history.
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 
 use crate::store::Summary;
 use crate::web::Unit;

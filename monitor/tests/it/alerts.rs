@@ -1,6 +1,6 @@
 //! Alerts from a real broker's outage to each kind of channel.
 
-use ring::hmac;
+use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
 use crate::harness::{Site, Visitor, eventually};

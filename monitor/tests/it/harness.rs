@@ -182,8 +182,7 @@ impl Visitor {
     /// `authority` is the PEM certificate to trust for HTTPS.
     pub(crate) fn new(base: String, authority: Option<&str>) -> Visitor {
         // It fails only if a monitor of this process has installed a provider already.
-        #[allow(deprecated, reason = "ring lacks only post-quantum key exchange")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let trusted = authority.map(|pem| Certificate::from_pem(pem.as_bytes()).unwrap());
         let client = reqwest::Client::builder()
             .no_proxy()

@@ -1,8 +1,8 @@
 //! The secrets of delegation tokens (KIP-48), which are derived from a key and never stored.
 
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use ring::hmac;
 
 use super::scram::{ITERATIONS_MIN, ScramCredential, ScramMechanism, random_salt, salted_password};
 use crate::config::{Settings, Value};

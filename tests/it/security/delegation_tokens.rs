@@ -4,13 +4,13 @@
 use std::num::NonZeroU32;
 use std::path::Path;
 
+use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
 use kafka_protocol::messages::*;
-use ring::{digest, hmac, pbkdf2};
 use ringlog::server::authorization::Operation::Describe;
 use ringlog::server::authorization::Resource;
 

@@ -67,10 +67,6 @@ impl Secured {
         let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(certificate(trusted.certificate_pem())).unwrap();
-        #[allow(
-            deprecated,
-            reason = "the short builder selects `ring`, the only provider"
-        )]
         let builder = ClientConfig::builder().with_root_certificates(roots);
         let config = match own {
             Some(own) => {

@@ -1,11 +1,11 @@
 //! Verifies signed tokens (RFC 7515, RFC 7519, and OpenID Connect Core, section 3.1.3.7).
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use chrono::DateTime;
 use openidconnect::JsonWebKey;
 use openidconnect::core::{CoreJsonWebKey, CoreJwsSigningAlgorithm};
-use ring::hmac;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -17,9 +17,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::rand::{SystemRandom, generate};
 use bytes::Bytes;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-use ring::rand::{SystemRandom, generate};
 
 use super::buffers::Buffers;
 use super::lanes::{BlockingStore, Outcome, locked};

@@ -23,10 +23,6 @@ struct Configs {
 }
 
 /// Returns configurations for `localhost`. The client has no certificate.
-#[allow(
-    deprecated,
-    reason = "the short builders select `ring`, the only provider"
-)]
 fn configs(version: &'static SupportedProtocolVersion, requires_certificate: bool) -> Configs {
     let own: CertifiedKey<KeyPair> =
         rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();

@@ -87,8 +87,7 @@ impl Location {
             Some("http") => Vec::new(),
             _ => return Err(invalid()),
         };
-        #[allow(deprecated, reason = "`ring` lacks only post-quantum key exchange")]
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = rustls::crypto::aws_lc_rs::default_provider();
         let tls = TlsConfig::builder()
             .root_certs(RootCerts::from(roots))
             .unversioned_rustls_crypto_provider(Arc::new(provider))

@@ -1,6 +1,8 @@
 //! The signature algorithms of tokens (RFC 7518, RFC 8037).
 
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use aws_lc_rs::signature::{
+    self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
+};
 
 /// HMAC is left out, because anyone could sign a token by using the public key as the secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

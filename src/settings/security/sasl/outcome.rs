@@ -1,6 +1,6 @@
 //! The results of a step in a SASL exchange.
 
-use ring::hmac;
+use aws_lc_rs::hmac;
 
 use super::mechanism::Mechanism;
 use crate::security::SecurityError;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ring::digest::{Digest, SHA256, SHA256_OUTPUT_LEN, digest};
+use aws_lc_rs::digest::{Digest, SHA256, SHA256_OUTPUT_LEN, digest};
 
 use super::jaas::{self, LoginModule};
 use super::mechanism::Settings;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::ring::sign::any_supported_type;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 use x509_parser::certificate::X509Certificate;
@@ -11,7 +11,7 @@ use x509_parser::time::ASN1Time;
 use super::der::{self, BIT_STRING, EXPLICIT_1, SEQUENCE};
 use super::sources::{Source, Sources};
 use super::store::{self, Store};
-use super::{ecdsa, subject};
+use super::subject;
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
 
@@ -111,8 +111,7 @@ fn pairs_of(
 
 /// Loads a key that needs nothing from its certificate.
 fn signing_key(key: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
-    let p521 = || ecdsa::p521_key(der::first(ec_parts(key)?.1)?.content);
-    any_supported_type(key).ok().or_else(p521)
+    any_supported_type(key).ok()
 }
 
 /// Returns the version and the private scalar of an EC key, both encoded.

@@ -9,7 +9,7 @@
 //! bytes        size: u32, content
 //! ```
 
-use ring::digest::{Context, Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
+use aws_lc_rs::digest::{Context, Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 use ringlog_base::types::{ByteReader, ReadFault};
 
 use super::der;

@@ -12,7 +12,6 @@
 mod chain;
 mod client;
 mod der;
-mod ecdsa;
 pub mod errors;
 mod fuzzing;
 pub mod generate;

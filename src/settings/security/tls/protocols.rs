@@ -3,11 +3,10 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
-use super::ecdsa;
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
 
@@ -40,13 +39,7 @@ impl Protocols {
                 properties.full_name(VERSIONS)
             )));
         }
-        #[allow(
-            deprecated,
-            reason = "rustls deprecates `ring` for its lack of post-quantum algorithms"
-        )]
-        let mut provider = ring::default_provider();
-        provider.signature_verification_algorithms =
-            ecdsa::added_to(provider.signature_verification_algorithms);
+        let mut provider = aws_lc_rs::default_provider();
         let mut supported = provider.cipher_suites.clone();
         supported.retain(|suite| versions.contains(&suite.version()));
         provider.cipher_suites = match list(SUITES) {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ring::digest;
+use aws_lc_rs::digest;
 
 use super::pem;
 use crate::config::SecurityProperties;

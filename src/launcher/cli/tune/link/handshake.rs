@@ -13,8 +13,8 @@ use std::fmt::{self, Debug, Formatter};
 use std::io;
 use std::ops::RangeInclusive;
 
-use ring::hmac;
-use ring::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 
 use super::channel::Channel;
 use super::error::LinkError;

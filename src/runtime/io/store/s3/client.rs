@@ -92,8 +92,7 @@ pub(super) fn new_agent(
         roots = trusted_roots(settings.ca_file.clone().or(bundle))?;
         proxy = proxy_for(host, port, environment)?;
     }
-    #[allow(deprecated, reason = "`ring` lacks only post-quantum key exchange")]
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::from(roots))
         .unversioned_rustls_crypto_provider(Arc::new(provider))

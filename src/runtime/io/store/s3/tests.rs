@@ -324,7 +324,6 @@ fn nothing_is_sent_without_credentials_and_rotated_ones_are_used_at_once() {
 }
 
 /// Returns a new CA's certificate as PEM, and a configuration for `127.0.0.1` that it has signed.
-#[allow(deprecated, reason = "the short builder selects `ring`")]
 fn private_ca() -> (String, Arc<ServerConfig>) {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

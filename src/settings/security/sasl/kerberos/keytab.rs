@@ -3,7 +3,7 @@
 use std::ptr::null_mut;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 
 use super::error::{KEYTAB_END, KEYTAB_ENTRY_MISSING, KerberosError};
 use super::krb5::{Krb5, Owned};
