@@ -58,7 +58,7 @@ impl SigningKey {
         let random = SystemRandom::new();
         let ecdsa = |scheme, curve: &str| {
             let document = EcdsaKeyPair::generate_pkcs8(scheme, &random).unwrap();
-            let pair = EcdsaKeyPair::from_pkcs8(scheme, document.as_ref(), &random).unwrap();
+            let pair = EcdsaKeyPair::from_pkcs8(scheme, document.as_ref()).unwrap();
             let point = &pair.public_key().as_ref()[1..];
             let (x, y) = point.split_at(point.len() / 2);
             let jwk = json!({"kty": "EC", "crv": curve, "x": encode(x), "y": encode(y)});
