@@ -11,6 +11,7 @@ mod image;
 pub(crate) mod leader_moves;
 mod level_3_sample;
 mod level_4_sample;
+mod level_5_sample;
 pub(crate) mod metrics;
 pub(crate) mod owners;
 mod pods;
