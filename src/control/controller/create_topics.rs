@@ -8,7 +8,6 @@ use ringlog_machines::metadata::{
     SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC, TopicRecord, collision_key,
     validate_topic_name,
 };
-use ringlog_settings::config::Source;
 
 use super::directories::DirectoryPlacer;
 use super::machine::Controller;
@@ -152,29 +151,6 @@ impl Controller {
         topic
     }
 
-    /// The number of brokers caps the factor, unless a cluster's configuration sets it explicitly.
-    fn internal_replication_factor(&self, key: &str) -> i16 {
-        let settings = &self.config.settings;
-        let is_set = settings
-            .get(key)
-            .is_some_and(|s| s.source != Source::Default);
-        let registered = self.image.brokers().count().max(1) as i64;
-        let limit = match self.cluster {
-            None => registered,
-            Some(_) if is_set => i64::MAX,
-            // A client that starts before all brokers must not get fewer replicas for good.
-            Some(_) => {
-                let cluster = self.config.cluster();
-                let voters = cluster.voters.len().max(self.soft.voter_count);
-                let voters = voters as i64 * i64::from(cluster.is_broker);
-                registered
-                    .max(voters)
-                    .max(settings.number("default.replication.factor"))
-            }
-        };
-        settings.number(key).min(limit) as i16
-    }
-
     fn too_many_partitions(&self, topics: &[NewTopic]) -> bool {
         let mut left = RECORDS_PER_REQUEST_MAX;
         topics.iter().any(|topic| {
@@ -299,7 +275,7 @@ impl Controller {
             ));
         }
         let replication_factor = match topic.replication_factor {
-            -1 => self.config.default_replication_factor,
+            -1 => self.default_replication_factor(),
             factor => factor,
         };
         let partitions = 0..self.partitions_wanted(topic);

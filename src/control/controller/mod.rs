@@ -31,6 +31,7 @@ mod mirror;
 mod placement;
 mod producer_ids;
 mod released;
+mod replication_factor;
 mod request;
 mod security;
 mod tiering;

@@ -47,8 +47,7 @@ impl Controller {
             let mut log_dirs = self.config.log_dirs.iter();
             return log_dirs.all(|it| self.dynamic().is_cordoned(it));
         }
-        !self.image.cordoned_directories(id).is_empty()
-            && self.uncordoned_directories(id).is_empty()
+        self.image.is_cordoned(id)
     }
 
     /// Places these partitions of a topic on the registered brokers.

@@ -102,9 +102,14 @@ impl Quorum {
         self.node.status.get().active_term
     }
 
-    /// The number of voters, as of the last applied entry.
-    pub fn voter_count(&self) -> usize {
-        self.node.replica.borrow().membership.voters.len()
+    /// The voters that are also brokers, as of the last applied entry. A voter that this node has
+    /// never reached is assumed to have the same roles.
+    pub fn combined_voters(&self) -> Vec<NodeId> {
+        let (links, replica) = (self.node.links.borrow(), self.node.replica.borrow());
+        let own = &self.node.options.config.is_broker;
+        let ids = replica.membership.voters.iter().map(|it| it.node_id());
+        ids.filter(|id| *links.is_broker.get(id).unwrap_or(own))
+            .collect()
     }
 
     /// The addresses of the voters and of this node, as far as this node knows them.

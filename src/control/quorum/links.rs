@@ -70,6 +70,8 @@ pub(super) struct Links {
     pub(super) problems: BTreeMap<Address, String>,
     /// The last handshake from each address that this node dialed.
     pub(super) handshakes: BTreeMap<Address, Hello>,
+    /// Whether each node that this one has ever dialed had the broker role.
+    pub(super) is_broker: BTreeMap<NodeId, bool>,
 }
 
 impl Links {
@@ -138,6 +140,9 @@ impl Node {
             Some(peer) => links.handshakes.insert(address.clone(), peer),
             None => links.handshakes.remove(address),
         };
+        if let Ok(Socket { peer, .. }) = &dialed {
+            links.is_broker.insert(peer.node_id, peer.is_broker);
+        }
         match &dialed {
             Ok(_) => links.problems.remove(address),
             Err(error) => links.problems.insert(address.clone(), error.to_string()),

@@ -52,6 +52,9 @@ pub(super) struct Hello {
     /// The sender's wall clock when the connection began. Releases before 0.7.0 do not send it.
     #[serde(default)]
     pub(super) wall_clock: Option<Timestamp>,
+    /// Whether the sender has the broker role. Releases before 0.9.0 do not send it.
+    #[serde(default)]
+    pub(super) is_broker: bool,
 }
 
 fn previous_metadata_level() -> i16 {
@@ -75,6 +78,7 @@ impl Hello {
             metadata_level: Release::CURRENT.metadata_level(),
             ringlog_level: Release::CURRENT.ringlog_level(),
             wall_clock: None,
+            is_broker: options.config.is_broker,
         }
     }
 

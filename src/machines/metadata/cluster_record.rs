@@ -16,6 +16,7 @@ pub const CLUSTER_FEATURE_LEVEL: i16 = 1;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClusterRecord {
     /// Replaces a broker's registration. Unlike a single node's, it changes no partition.
+    /// Repeating the current one, with another status, needs release 0.9.0 to be finalized.
     Register(RegisterBroker, BrokerStatus),
     BrokerState {
         node_id: NodeId,
@@ -70,8 +71,9 @@ pub struct BrokerStatus {
     pub state: BrokerState,
     /// The index of the entry with the registration.
     pub registered_at: u64,
-    /// The broker's static `min.insync.replicas`.
-    pub min_insync_replicas: u32,
+    /// The broker's static `min.insync.replicas`, if it is set. A controller before release 0.9.0
+    /// stores 1 if it is not.
+    pub min_insync_replicas: Option<u32>,
     /// The online log directories; the first holds the metadata. Empty for the registration that a
     /// converted single node left behind.
     pub directories: Vec<DirectoryId>,

@@ -3,9 +3,12 @@
 mod cluster;
 mod degradation;
 mod difference;
+mod min_isr;
 mod mirrors;
 mod replica_counts;
 mod shared_map;
+
+pub use min_isr::{MIN_ISR_KEY, default_min_isr};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -58,9 +58,9 @@ pub struct Progress {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaderPolicy {
     pub ack_class: AckClass,
-    /// The configured value. The effective one is the smaller of this and the number of replicas,
-    /// as in Kafka's `Partition.effectiveMinIsr`: a topic with one replica can always be written.
-    pub min_insync_replicas: u32,
+    /// The configured value, or `None` for the default of the replication factor. The number of
+    /// replicas caps it, as in Kafka's `Partition.effectiveMinIsr`.
+    pub min_insync_replicas: Option<u32>,
 }
 
 /// An input to the leader.

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use ringlog_base::types::{Monotonic, NodeId, Offset};
 
+use crate::metadata::default_min_isr;
+
 /// How long a follower that is about to join the ISR holds back the high watermark without
 /// fetching again.
 pub const JOIN_TIME_MAX: Duration = Duration::from_secs(1);
@@ -237,10 +239,13 @@ impl InSyncReplicas {
 
     /// The members that a write with acks=all needs (Kafka's `Partition.effectiveMinIsr`). The
     /// controller may have a higher minimum than this broker; eligible leaders show that.
-    pub(super) fn required(&self, min_insync_replicas: u32) -> usize {
-        match self.has_eligible_leaders {
-            true => (self.count() + 1).max(min_insync_replicas as usize),
-            false => self.replication_factor.min(min_insync_replicas as usize),
+    pub(super) fn required(&self, min_insync_replicas: Option<u32>) -> usize {
+        let default = default_min_isr(self.replication_factor);
+        let min_isr = min_insync_replicas.map_or(default, |it| it as usize);
+        if self.has_eligible_leaders {
+            (self.count() + 1).max(min_isr)
+        } else {
+            self.replication_factor.min(min_isr)
         }
     }
 
@@ -253,7 +258,7 @@ impl InSyncReplicas {
 
     /// The end of what every member has. `None` while one of them is unknown, or the ISR is below
     /// its minimum: the high watermark then stands still (KIP-966).
-    pub(super) fn committed_end(&self, own_end: Offset, min_isr: u32) -> Option<Offset> {
+    pub(super) fn committed_end(&self, own_end: Offset, min_isr: Option<u32>) -> Option<Offset> {
         if self.count() < self.required(min_isr) {
             return None;
         }

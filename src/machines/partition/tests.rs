@@ -14,7 +14,7 @@ const LATER: Monotonic = Monotonic(1_000_000);
 fn policy(ack_class: AckClass) -> LeaderPolicy {
     LeaderPolicy {
         ack_class,
-        min_insync_replicas: 1,
+        min_insync_replicas: Some(1),
     }
 }
 
@@ -254,7 +254,7 @@ fn log_append_time_comes_back_also_for_a_retry() {
 fn too_few_in_sync_replicas_refuse_acks_all_only_and_hold_the_high_watermark() {
     let mut driven = Driven::idle(AckClass::KillSafe);
     driven.step(Event::PolicyChanged(LeaderPolicy {
-        min_insync_replicas: 2,
+        min_insync_replicas: Some(2),
         ..policy(AckClass::KillSafe)
     }));
     driven.step(Event::BecomeLeader {
@@ -279,7 +279,7 @@ fn too_few_in_sync_replicas_refuse_acks_all_only_and_hold_the_high_watermark() {
 fn a_single_replica_is_enough_whatever_min_insync_replicas_says() {
     let mut driven = Driven::new(AckClass::KillSafe);
     driven.step(Event::PolicyChanged(LeaderPolicy {
-        min_insync_replicas: 3,
+        min_insync_replicas: Some(3),
         ..policy(AckClass::KillSafe)
     }));
     driven.produce(batch(1), Acks::All);

@@ -70,6 +70,19 @@ pub struct Described {
     pub synonyms: Vec<DescribedSynonym>,
 }
 
+impl Described {
+    /// Shows `value` wherever the table's default was shown.
+    pub fn replace_default(&mut self, value: &str) {
+        let synonyms = self.synonyms.iter_mut();
+        let synonyms = synonyms.map(|synonym| (synonym.source, &mut synonym.value));
+        for (source, shown) in synonyms.chain([(self.source, &mut self.value)]) {
+            if source == ConfigSource::Default {
+                *shown = Some(value.to_owned());
+            }
+        }
+    }
+}
+
 /// The value that one source gives to one key name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedSynonym {

@@ -92,7 +92,7 @@ impl TopicConfig {
             message_timestamp_type: settings.message_timestamp_type,
             message_timestamp_before_max_ms: settings.message_timestamp_before_max_ms,
             message_timestamp_after_max_ms: settings.message_timestamp_after_max_ms,
-            min_insync_replicas: settings.min_insync_replicas,
+            min_insync_replicas: settings.min_insync_replicas.unwrap_or(1),
             retention_bytes: settings.retention_bytes,
             retention: settings.retention,
             segment_bytes: settings.segment_bytes,

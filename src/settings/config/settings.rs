@@ -260,7 +260,7 @@ impl Settings {
     }
 
     /// Returns whether the key was set, as opposed to having its default.
-    pub(super) fn is_set(&self, name: &str) -> bool {
+    pub fn is_set(&self, name: &str) -> bool {
         self.values[name].source != Source::Default
     }
 

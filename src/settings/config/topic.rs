@@ -82,7 +82,8 @@ pub struct TopicSettings {
     pub message_timestamp_before_max_ms: i64,
     /// How much later than the broker's clock a CreateTime may be; `i64::MAX`: any.
     pub message_timestamp_after_max_ms: i64,
-    pub min_insync_replicas: u32,
+    /// `None` if it is not set. It then depends on each partition's replication factor.
+    pub min_insync_replicas: Option<u32>,
     /// Size above which old segments are deleted; `None`: no limit.
     pub retention_bytes: Option<u64>,
     /// Age at which segments are deleted; `None`: never.
@@ -216,7 +217,8 @@ impl TopicSettings {
             },
             message_timestamp_before_max_ms: settings.number("message.timestamp.before.max.ms"),
             message_timestamp_after_max_ms: settings.number("message.timestamp.after.max.ms"),
-            min_insync_replicas: size(settings, "min.insync.replicas"),
+            min_insync_replicas: Some(size(settings, "min.insync.replicas"))
+                .filter(|_| settings.is_set("min.insync.replicas")),
             retention_bytes: u64::try_from(settings.number("retention.bytes")).ok(),
             retention: match settings.number("retention.ms") {
                 ..0 => None,

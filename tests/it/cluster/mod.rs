@@ -5,6 +5,7 @@ mod balance;
 pub(crate) mod blocked_shards;
 mod connection_rate;
 pub(crate) mod controller_listener;
+mod defaults;
 pub(crate) mod failures;
 pub(crate) mod format;
 mod image;

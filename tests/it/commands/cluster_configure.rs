@@ -52,7 +52,7 @@ fn each_node_binds_only_its_listed_address() {
 
 #[test]
 fn the_last_node_can_be_formatted_at_every_cluster_size() {
-    for (count, voters, factor) in [(1, 1, "1"), (2, 2, "2"), (3, 3, "3"), (6, 5, "3")] {
+    for (count, voters) in [(1, 1), (2, 2), (3, 3), (6, 5)] {
         let directory = directory();
         let root = directory.path();
         let hosts = Vec::from_iter((1..=count).map(|it| format!("127.0.0.{it}"))).join(",");
@@ -64,7 +64,8 @@ fn the_last_node_can_be_formatted_at_every_cluster_size() {
         let text = file(root, "127.0.0.1");
         assert_eq!(value(&text, "log.dirs"), "data");
         assert_eq!(value(&text, "log.retention.ms"), "3600000");
-        assert_eq!(value(&text, "default.replication.factor"), factor);
+        // An explicit value would stay when the cluster grows.
+        assert!(!text.contains("replica"), "{text}");
         assert_eq!(text.matches('@').count(), voters);
         let line = format!("format -c ringlog-configs/127.0.0.{count}.properties");
         let output = run(root, &line).done();

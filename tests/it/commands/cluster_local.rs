@@ -132,13 +132,8 @@ fn a_local_cluster_survives_a_killed_node_and_keeps_its_data() {
     assert!(!pids.iter().any(is_running));
     let file = directory.join("ringlog-cluster/node-222/server.properties");
     let text = fs::read_to_string(file).unwrap();
-    for line in [
-        "default.replication.factor=3",
-        "min.insync.replicas=2",
-        "shards=1",
-    ] {
-        assert_eq!(text.matches(line).count(), 1, "{line}: {text}");
-    }
+    assert_eq!(text.matches("shards=1").count(), 1, "{text}");
+    assert!(!text.contains("replica"), "{text}");
 
     let error = output(directory, "cluster local --nodes 5");
     assert!(error.contains("nodes [111, 222, 333]"), "{error}");

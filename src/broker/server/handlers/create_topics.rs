@@ -23,6 +23,7 @@ use ringlog_settings::config::{RESTORED_FROM, TopicDescription};
 use serde_json::json;
 
 use super::config_access::audited_setting;
+use super::replication_defaults;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
@@ -162,9 +163,10 @@ fn response(
             .with_error_message(None)
             .with_topic_config_error_code(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.code());
     }
-    let configs = match result.error.is_error() {
-        true => Vec::new(),
-        false => configs(description, &result.configs),
+    let configs = if result.error.is_error() {
+        Vec::new()
+    } else {
+        configs(call, description, &result)
     };
     CreatableTopicResult::default()
         .with_name(TopicName(StrBytes::from_string(result.name)))
@@ -176,12 +178,16 @@ fn response(
         .with_configs(Some(configs))
 }
 
-/// Returns the full configuration of a topic with these overrides.
+/// Returns the full configuration of a new topic.
 fn configs(
+    call: &Call,
     description: &TopicDescription,
-    overrides: &BTreeMap<String, String>,
+    topic: &TopicCreation,
 ) -> Vec<CreatableTopicConfigs> {
-    let described = description.with(overrides).into_iter().map(|one| {
+    let (overrides, factor) = (&topic.configs, topic.replication_factor as usize);
+    let mut described = description.with(overrides);
+    replication_defaults::show_for_topic(&call.node.shard.image(), factor, &mut described);
+    let described = described.into_iter().map(|one| {
         // Return the value verbatim, including whitespace. DescribeConfigs shows the parsed value.
         let given = overrides.get(one.key.name).cloned();
         CreatableTopicConfigs::default()

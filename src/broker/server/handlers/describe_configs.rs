@@ -35,7 +35,7 @@ use ringlog_settings::config::{
 };
 
 use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS};
-use super::logger_configs;
+use super::{logger_configs, replication_defaults};
 use crate::server::answer::Answer;
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
@@ -249,17 +249,20 @@ impl Describer<'_> {
     fn topic(&self, name: &str) -> Result<Vec<Described>, Failure> {
         validate_topic_name(name)
             .map_err(|message| (KafkaErrorCode::INVALID_TOPIC_EXCEPTION, Some(message)))?;
-        if self.image.topic_by_name(name).is_none() {
+        let Some(topic) = self.image.topic_by_name(name) else {
             return Err((KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None));
-        }
+        };
         let overrides = self.image.config(&ConfigResource::topic(name));
         let none = Overrides::new();
         let overrides = overrides.map_or(&none, |set| &**set);
-        Ok(self.topics.with(overrides))
+        let mut described = self.topics.with(overrides);
+        let factor = self.image.highest_replication_factor(topic);
+        replication_defaults::show_for_topic(self.image, factor, &mut described);
+        Ok(described)
     }
 
     fn broker(&self, name: &str) -> Result<Vec<Named>, Failure> {
-        let (described, level) = match name.parse::<i32>() {
+        let (mut described, level) = match name.parse::<i32>() {
             _ if name.is_empty() => (self.settings.describe_cluster(), BrokerLevel::Cluster),
             Ok(id) if id == self.node_id => (self.settings.describe_broker(), BrokerLevel::Node),
             Ok(_) => {
@@ -273,6 +276,7 @@ impl Describer<'_> {
                 return Err(invalid(message));
             }
         };
+        replication_defaults::show_for_broker(self.image, self.settings.settings(), &mut described);
         let mut described = named(described);
         // Clients need the actual count to locate a partition's shard; the setting may be 0.
         if let Some((_, shards)) = described.iter_mut().find(|(_, it)| it.key.name == "shards") {

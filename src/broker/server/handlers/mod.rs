@@ -77,6 +77,7 @@ mod read_share_group_state;
 mod read_share_group_state_summary;
 mod remove_raft_voter;
 mod renew_delegation_token;
+mod replication_defaults;
 mod route;
 mod sasl_authenticate;
 mod sasl_handshake;

@@ -213,7 +213,7 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
         ClusterRequest::Base(ControllerRequest::AutoCreateTopics(_))
     );
     let mut controller = node.loader.controller.borrow_mut();
-    controller.set_voter_count(node.quorum.voter_count());
+    controller.set_combined_voters(node.quorum.combined_voters());
     if matches!(
         request,
         ClusterRequest::FinalizeUpgrade { .. }

@@ -192,7 +192,7 @@ fn registration(
             endpoints,
             rack: core.cluster_config().rack.as_deref().map(Arc::from),
         },
-        min_insync_replicas: defaults.min_insync_replicas,
+        min_insync_replicas: defaults.min_insync_replicas.unwrap_or(0),
         has_offline_directories: core.misses_directories(),
         // With a new first directory, the controller takes every other replica as lost.
         found: match previous == directories.first() {

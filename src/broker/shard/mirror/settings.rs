@@ -1,9 +1,10 @@
 //! Which of a source topic's settings a mirror copies.
 //!
-//! Those that describe a cluster are left out: placement, throttles, flushing, tiering, unclean
-//! elections and `min.insync.replicas`.
+//! Those that describe a cluster are left out: placement, throttles, flushing, tiering and unclean
+//! elections. The controller gives a new topic at least its source's `min.insync.replicas`.
 
 use ringlog_base::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ringlog_machines::metadata::MIN_ISR_KEY;
 use ringlog_settings::config::Overrides;
 
 const TIMESTAMP_BEFORE: &str = "message.timestamp.before.max.ms";
@@ -45,7 +46,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
     EFFECTIVE
         .into_iter()
         .chain(TUNING)
-        .chain([TIMESTAMP_DIFFERENCE])
+        .chain([TIMESTAMP_DIFFERENCE, MIN_ISR_KEY])
 }
 
 /// Translates the values that Redpanda describes, and that Kafka's ranges lack.
@@ -59,12 +60,16 @@ fn kafka_value(key: &str, value: &str) -> String {
     }
 }
 
-/// The settings of a source topic that are copied.
-pub(super) struct SourceSettings(Overrides);
+pub(super) struct SourceSettings {
+    copied: Overrides,
+    /// 0 if the source does not describe it.
+    pub(super) min_isr: u32,
+}
 
 impl SourceSettings {
     pub(super) fn of(entries: &[DescribeConfigsResourceResult]) -> SourceSettings {
         let mut copied = Overrides::new();
+        let mut min_isr = 0;
         for entry in entries {
             let (key, Some(value)) = (entry.name.as_str(), &entry.value) else {
                 continue;
@@ -73,13 +78,15 @@ impl SourceSettings {
                 || (TUNING.contains(&key) && entry.config_source == SET_ON_TOPIC)
             {
                 copied.insert(key.to_owned(), kafka_value(key, value));
+            } else if key == MIN_ISR_KEY {
+                min_isr = value.parse().unwrap_or(0);
             } else if key == TIMESTAMP_DIFFERENCE {
                 for key in [TIMESTAMP_BEFORE, TIMESTAMP_AFTER] {
                     copied.entry(key.to_owned()).or_insert(value.to_string());
                 }
             }
         }
-        SourceSettings(copied)
+        SourceSettings { copied, min_isr }
     }
 
     /// Returns the keys to set on a topic that has `current`. The mirror's `overrides` replace the
@@ -90,7 +97,7 @@ impl SourceSettings {
         current: &Overrides,
         is_valid: impl Fn(&Overrides) -> bool,
     ) -> Overrides {
-        let mut wanted = self.0.clone();
+        let mut wanted = self.copied.clone();
         wanted.extend(overrides.clone());
         if wanted
             .get("cleanup.policy")
@@ -102,7 +109,7 @@ impl SourceSettings {
         wanted.retain(|key, value| {
             let is_due = current
                 .get(key)
-                .is_none_or(|old| old != value && self.0.contains_key(key));
+                .is_none_or(|old| old != value && self.copied.contains_key(key));
             is_due
                 && (!TUNING.contains(&key.as_str())
                     || is_valid(&[(key.clone(), value.clone())].into()))
@@ -145,6 +152,7 @@ mod tests {
             (TIMESTAMP_AFTER, "7"),
         ];
         let current = map(&[("flush.ms", "2")]);
+        assert_eq!(source.min_isr, 2);
         assert_eq!(
             source.changes(&overrides, &current, is_valid),
             map(&expected)

@@ -124,6 +124,7 @@ impl Round<'_> {
                 source_topic_id: source.topic_id,
                 partition_count,
                 source_replica_count: source.replica_count,
+                source_min_isr: source.settings.as_ref().map_or(0, |it| it.min_isr),
                 configs: self.config_changes(source, &Overrides::new())?,
                 created_at: followed.shard.core.reactor().wall_clock(),
             };

@@ -134,17 +134,13 @@ impl Plan<'_> {
              listeners={listeners}\n\
              metrics.listener={metrics}\n\
              metrics.profiling.remote.enable=true\n\
-             log.dirs=/var/lib/ringlog\n\
-             default.replication.factor={factor}\n\
-             min.insync.replicas={min_insync}\n",
+             log.dirs=/var/lib/ringlog\n",
             notice = SECURITY_NOTICE.replace('\n', "\n# "),
             cluster_id = self.cluster_id,
             node_id = index + 1,
             roles = self.roles(index),
             voters = voters.collect::<Vec<_>>().join(","),
             metrics = self.address(index, self.args.metrics_port),
-            factor = self.hosts.len().min(3),
-            min_insync = if self.hosts.len() >= 3 { 2 } else { 1 },
         )
     }
 

@@ -1,6 +1,6 @@
 //! `ringlog cluster status`: the quorum, the brokers, and the partitions that need attention.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
@@ -58,6 +58,9 @@ struct Counts {
     leaders: usize,
     replicas: usize,
 }
+
+/// The default of `default.replication.factor`.
+const USUAL_REPLICATION_FACTOR: usize = 3;
 
 struct Health {
     flags: BrokerFlags,
@@ -141,6 +144,32 @@ impl Status {
             .collect()
     }
 
+    /// Returns the replication factor that a new topic gets by default.
+    fn usual_factor(&self) -> usize {
+        self.layout.brokers.len().min(USUAL_REPLICATION_FACTOR)
+    }
+
+    /// Returns the topics with a partition that has fewer replicas than a new one would.
+    fn topics_with_few_replicas(&self) -> BTreeSet<&str> {
+        let keys = self.layout.partitions.keys();
+        let few = keys.filter(|key| self.layout.target(key).len() < self.usual_factor());
+        few.map(|key| &*key.topic).collect()
+    }
+
+    fn write_few_replicas(&self, out: &mut impl Write) -> std::io::Result<()> {
+        let (topics, factor) = (self.topics_with_few_replicas(), self.usual_factor());
+        let Some(first) = topics.first() else {
+            return Ok(());
+        };
+        writeln!(
+            out,
+            "Topics with fewer than {factor} replicas: {}, such as {}. `ringlog cluster rebalance \
+             --replication-factor {factor}` adds the others.",
+            topics.len(),
+            escape_control(first),
+        )
+    }
+
     fn has_copy_hold(&self) -> bool {
         self.health.values().any(|it| it.flags.has_copy_hold)
     }
@@ -210,6 +239,7 @@ impl Status {
             offline.len(),
             reassignments.len(),
         )?;
+        self.write_few_replicas(out)?;
         for (title, listed) in [
             ("OFFLINE", offline),
             ("UNDER-REPLICATED", under_replicated),
@@ -289,6 +319,7 @@ impl Status {
             "under_replicated": partitions_json(self.under_replicated()),
             "offline": partitions_json(self.offline()),
             "shared_rack": partitions_json(self.sharing_racks()),
+            "topics_with_few_replicas": self.topics_with_few_replicas(),
             "has_copy_hold": self.has_copy_hold(),
             "reassignments": reassignments.collect::<Value>(),
         })

@@ -46,10 +46,10 @@ impl Controller {
         }
     }
 
-    /// Records the current size of the quorum, which a dynamic one has in no configuration.
+    /// Records the voters that are also brokers, which no configuration lists.
     #[doc(hidden)]
-    pub fn set_voter_count(&mut self, voter_count: usize) {
-        self.soft.voter_count = voter_count;
+    pub fn set_combined_voters(&mut self, voters: Vec<NodeId>) {
+        self.soft.combined_voters = voters;
     }
 
     /// Renews a session when a heartbeat arrives, so that its time in the queue does not count.

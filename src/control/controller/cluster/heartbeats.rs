@@ -84,6 +84,7 @@ impl Controller {
         let session = self.soft.renew(draft.now, node_id, broker_epoch);
         session.directories = Some(directories);
         session.health.clone_from(&heartbeat.health);
+        session.is_min_isr_unset = heartbeat.is_min_isr_unset;
         session.applied_index = session.applied_index.max(heartbeat.applied_index);
         session.is_stopping |= heartbeat.wants_shutdown || heartbeat.is_stopping;
 
@@ -116,6 +117,7 @@ impl Controller {
         let drain = self.take_speed_reports(draft, node_id, &heartbeat.health)?;
         self.take_reports(draft, &heartbeat);
         self.record_cordon(draft, &heartbeat)?;
+        self.record_unset_min_isr(draft, node_id)?;
         let balancer = &mut self.soft.balancer;
         balancer.record_health(node_id, &heartbeat.health);
         let (load_request, directory_moves) =

@@ -11,10 +11,7 @@ use crate::controller::racks::Racks;
 
 fn min_isr(image: &MetadataImage, of: TopicIdPartition) -> usize {
     let replicas = &image.partition(of).expect("exists").replicas;
-    let original = replicas.len() - image.partition_extra(of).adding.len();
-    image
-        .configured_min_isr(of.topic_id, replicas)
-        .min(original)
+    image.lowest_min_isr(replicas, of.topic_id, image.replication_factor(of))
 }
 
 /// Asserts that a move of the balancer does no harm.

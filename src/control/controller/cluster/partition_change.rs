@@ -108,15 +108,14 @@ impl PartitionChange {
 
     /// Returns the min ISR that applies if the partition has these replicas.
     pub(super) fn min_isr_of(&self, image: &MetadataImage, replicas: &[NodeId]) -> usize {
-        let configured = image.configured_min_isr(self.of.topic_id, replicas);
-        configured.min(replicas.len())
+        image.lowest_min_isr(replicas, self.of.topic_id, replicas.len())
     }
 
     /// Replicas that are being added do not count: they would block writes until they catch up.
     pub(super) fn min_isr(&self, image: &MetadataImage) -> usize {
         let replicas = &self.state.replicas;
         let original = replicas.len().saturating_sub(self.extra.adding.len());
-        self.min_isr_of(image, replicas).min(original).max(1)
+        image.lowest_min_isr(replicas, self.of.topic_id, original)
     }
 
     /// Restores the invariants: removes inactive brokers from the ISR, elects a leader from the

@@ -1,9 +1,9 @@
 //! Rack-aware placement of new partitions, with the goals of Kafka's `StripedReplicaPlacer`.
 //!
 //! In order of priority, a partition's replicas are spread over racks, avoid fenced brokers, and
-//! even out the topic's replicas per broker. Brokers that are cordoned or in controlled shutdown
-//! get none, and draining ones only if the others are too few. The topic ID breaks ties, so the
-//! result is deterministic and small topics spread too.
+//! even out the topic's replicas per broker. Cordoned brokers get none, and those that drain or are
+//! in controlled shutdown only if the others are too few. The topic ID breaks ties, so the result
+//! is deterministic and small topics spread too.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,10 +19,14 @@ use crate::controller::{Controller, DirectorySpace};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fitness {
     Ready,
+    /// Its replicas would leave their ISRs at once.
+    Degraded,
     /// Active, but all its directories are full or offline.
     NoSpace,
     Unreachable,
     Fenced,
+    /// In controlled shutdown.
+    Stopping,
 }
 
 struct Candidate {
@@ -50,11 +54,11 @@ impl Controller {
         replication_factor: i16,
     ) -> Result<Placement, String> {
         let mut brokers = self.placement_candidates(false);
-        let usable = brokers.iter().filter(|b| b.fitness != Fitness::Fenced);
+        let usable = brokers.iter().filter(|b| b.fitness < Fitness::Fenced);
         if usable.count() < usize::try_from(replication_factor).unwrap_or(0) {
             brokers = self.placement_candidates(true);
         }
-        if brokers.iter().all(|b| b.fitness == Fitness::Fenced) {
+        if brokers.iter().all(|b| b.fitness >= Fitness::Fenced) {
             return Err(NO_USABLE_BROKER.to_owned());
         }
         let replica_count = replica_count(replication_factor, brokers.len())?;
@@ -78,20 +82,24 @@ impl Controller {
     }
 
     /// Returns the brokers that can get replicas, in the order of their IDs.
-    fn placement_candidates(&self, with_draining: bool) -> Vec<Candidate> {
+    fn placement_candidates(&self, with_leaving: bool) -> Vec<Candidate> {
         let mut racks = BTreeMap::new();
         let mut candidates = Vec::new();
         for broker in self.image.brokers() {
             let session = self.soft.sessions.get(&broker.node_id);
             let spaces = session.and_then(|session| session.directories.as_ref());
             let is_draining = self.image.withdrawal(broker.node_id) == Some(Withdrawal::Drain);
+            let degradation = self.image.degradation(broker.node_id);
+            let is_degraded = degradation.is_some_and(|it| it.directories.is_empty());
             let fitness = match self.image.broker_state(broker.node_id) {
                 _ if self.is_cordoned(broker.node_id) => continue,
-                _ if is_draining && !with_draining => continue,
-                BrokerState::ShuttingDown => continue,
+                _ if is_draining && !with_leaving => continue,
+                BrokerState::ShuttingDown if !with_leaving => continue,
+                BrokerState::ShuttingDown => Fitness::Stopping,
                 BrokerState::Fenced => Fitness::Fenced,
                 BrokerState::Active if self.is_unreachable(broker.node_id) => Fitness::Unreachable,
                 BrokerState::Active if spaces.is_some_and(Vec::is_empty) => Fitness::NoSpace,
+                BrokerState::Active if is_degraded => Fitness::Degraded,
                 BrokerState::Active => Fitness::Ready,
             };
             let rack = *racks.entry(&broker.rack).or_insert(candidates.len());

@@ -74,11 +74,15 @@ impl Controller {
         let status = BrokerStatus {
             state: BrokerState::Fenced,
             registered_at: draft.index,
-            min_insync_replicas: request.min_insync_replicas.max(1),
+            min_insync_replicas: Some(request.min_insync_replicas).filter(|it| *it > 0),
             directories: request.directories.clone(),
         };
         draft.apply(AnyRecord::Cluster(ClusterRecord::Register(broker, status)))?;
         self.review_replicas(draft, &request, is_replaced);
+        let notice = self.notice_of_few_replicas(&draft.image);
+        draft
+            .notices
+            .extend(notice.map(|it| format!("broker {node_id} is new: {it}")));
         // The restart may have repaired it, and a rolling upgrade waits until it is in sync.
         if self
             .image

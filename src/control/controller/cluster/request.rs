@@ -102,7 +102,7 @@ pub enum ClusterRequest {
 pub struct Registration {
     /// The controller sets `broker_epoch`.
     pub broker: RegisterBroker,
-    /// The broker's static value.
+    /// The broker's static value, or 0 if it is not set.
     pub min_insync_replicas: u32,
     /// The online log directories; the first holds the metadata.
     pub directories: Vec<DirectoryId>,
@@ -136,6 +136,10 @@ pub struct Heartbeat {
     /// Set once after a response has asked for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<Box<LoadReport>>,
+    /// The broker's configuration does not set `min.insync.replicas`. Its registration does not
+    /// show that if a controller before release 0.9.0 has stored it.
+    #[serde(default)]
+    pub is_min_isr_unset: bool,
 }
 
 /// The faults that keep a running broker from replicating. The default stands for a release that

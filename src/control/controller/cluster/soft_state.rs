@@ -25,7 +25,8 @@ pub(in crate::controller) struct SoftState {
     pub(super) reports: BTreeMap<TopicIdPartition, BTreeMap<NodeId, Report>>,
     pub(super) last_tick: Monotonic,
     pub(super) last_rebalance: Monotonic,
-    pub(in crate::controller) voter_count: usize,
+    /// The voters that are also brokers, whether or not they have registered.
+    pub(in crate::controller) combined_voters: Vec<NodeId>,
     /// The release whose levels a new cluster gets, if it is not this one.
     pub(super) first_release: Option<Release>,
     /// The release of each voter and observer; `None` for a silent voter.
@@ -50,6 +51,8 @@ pub(super) struct Session {
     /// The broker has registered with this controller and is recovering its logs.
     pub(super) is_starting: bool,
     pub(super) health: BrokerHealth,
+    /// Its heartbeats say that its configuration does not set `min.insync.replicas`.
+    pub(super) is_min_isr_unset: bool,
 }
 
 /// A replica's log end. It counts only while both epochs are current.
@@ -72,6 +75,7 @@ impl Session {
             is_stopping: false,
             is_starting: false,
             health: BrokerHealth::default(),
+            is_min_isr_unset: false,
         }
     }
 }

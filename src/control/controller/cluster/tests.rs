@@ -2,6 +2,7 @@
 
 mod balance;
 mod brokers;
+mod defaults;
 mod degradation;
 mod elections;
 mod eligible;
@@ -200,6 +201,7 @@ impl Cluster {
             leaderless: Vec::new(),
             health: BrokerHealth::default(),
             load: None,
+            is_min_isr_unset: false,
         }
     }
 

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use ringlog_base::types::{KafkaErrorCode, NodeId, Release};
-use ringlog_machines::metadata::{AnyRecord, FeatureRecord, MetadataRecord};
+use ringlog_machines::metadata::{
+    AnyRecord, BrokerStatus, ClusterRecord, FeatureRecord, MetadataImage, MetadataRecord,
+    RegisterBroker,
+};
 
-use super::draft::Draft;
+use super::draft::{Draft, all_partitions, partition_name};
 use super::request::Rejection;
 use crate::controller::Controller;
 
@@ -31,19 +34,60 @@ impl Controller {
         if self.image.finalized_release() >= release {
             return Ok(());
         }
-        self.check_node_releases(release).map_err(|reason| {
-            let message = format!("The upgrade cannot be finalized: {reason}");
-            Rejection(KafkaErrorCode::INVALID_UPDATE_VERSION, message)
-        })?;
-        if validate_only {
-            return Ok(());
+        self.check_node_releases(release).map_err(rejection)?;
+        let mut trial = Draft::new(&self.image, draft.now, draft.index);
+        let next = if validate_only { &mut trial } else { draft };
+        for record in FeatureRecord::finalizing(release) {
+            next.apply(AnyRecord::Base(MetadataRecord::Feature(record)))?;
         }
-        draft.notices.push(format!(
+        for broker in self.image.brokers() {
+            self.record_unset_min_isr(next, broker.node_id)?;
+        }
+        self.check_min_isrs(&next.image).map_err(rejection)?;
+        next.notices.push(format!(
             "finalized the upgrade to release {release}; older releases can no longer read the \
              metadata"
         ));
-        FeatureRecord::finalizing(release)
-            .try_for_each(|record| draft.apply(AnyRecord::Base(MetadataRecord::Feature(record))))
+        Ok(())
+    }
+
+    /// Corrects a registration in which an older controller has stored a min ISR that is not set.
+    pub(super) fn record_unset_min_isr(
+        &self,
+        draft: &mut Draft,
+        id: NodeId,
+    ) -> Result<(), Rejection> {
+        let session = self.soft.sessions.get(&id);
+        let image = &draft.image;
+        if session.is_some_and(|it| it.is_min_isr_unset)
+            && let Some((broker, status)) = image.broker(id).zip(image.broker_status(id))
+            && status.min_insync_replicas.is_some()
+            && image.has_default_min_isr()
+        {
+            let status = BrokerStatus {
+                min_insync_replicas: None,
+                ..status.clone()
+            };
+            let record = ClusterRecord::Register(RegisterBroker::clone(broker), status);
+            draft.apply(AnyRecord::Cluster(record))?;
+        }
+        Ok(())
+    }
+
+    /// Fails with the reason and the remedy if a partition would stop taking writes with `next`.
+    fn check_min_isrs(&self, next: &MetadataImage) -> Result<(), String> {
+        let falls_below = |of: &_| next.is_under_min_isr(*of) && !self.image.is_under_min_isr(*of);
+        let mut partitions = all_partitions(next).map(|it| it.0).filter(falls_below);
+        let Some(first) = partitions.next() else {
+            return Ok(());
+        };
+        Err(format!(
+            "{} partition(s), such as {}, have one in-sync replica and would reject writes, because \
+             min.insync.replicas becomes 2. Wait until `ringlog cluster status` lists no \
+             under-replicated partition, or set that key.",
+            partitions.count() + 1,
+            partition_name(next, first)
+        ))
     }
 
     /// Fails with the reason and the remedy unless every node runs `wanted`. A node that is down
@@ -74,4 +118,9 @@ impl Controller {
             obstacles.join(", ")
         ))
     }
+}
+
+fn rejection(reason: String) -> Rejection {
+    let message = format!("The upgrade cannot be finalized: {reason}");
+    Rejection(KafkaErrorCode::INVALID_UPDATE_VERSION, message)
 }

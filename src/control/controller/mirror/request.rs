@@ -60,6 +60,9 @@ pub enum MirrorStep {
         source_topic_id: TopicId,
         partition_count: i32,
         source_replica_count: usize,
+        /// 0 if it is unknown.
+        #[serde(default)]
+        source_min_isr: u32,
         configs: Overrides,
         created_at: Timestamp,
     },

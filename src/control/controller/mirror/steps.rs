@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ringlog_base::types::{
-    KafkaErrorCode, MirrorPhase, PartitionIndex, Release, TopicId, TopicIdPartition, Withdrawal,
+    KafkaErrorCode, MirrorPhase, PartitionIndex, Release, TopicId, TopicIdPartition,
 };
 use ringlog_machines::metadata::{
-    AnyRecord, ConfigResourceType, MirrorImage, MirrorRecord, MirroredTopic, SecurityRecord,
-    TopicImage,
+    AnyRecord, ConfigResourceType, MIN_ISR_KEY, MirrorImage, MirrorRecord, MirroredTopic,
+    SecurityRecord, TopicImage,
 };
 use ringlog_settings::config::Overrides;
 use ringlog_settings::security::acl::Acl;
@@ -50,15 +50,18 @@ impl Controller {
                 source_topic_id,
                 partition_count,
                 source_replica_count,
+                source_min_isr,
                 configs,
                 created_at,
             } => {
-                let topic = NewTopic {
+                let factor = self.mirrored_factor(source_replica_count);
+                let mut topic = NewTopic {
                     partition_count,
-                    replication_factor: self.mirrored_factor(mirror, source_replica_count),
+                    replication_factor: mirror.spec.replication_factor.unwrap_or(factor),
                     configs: configs.into_iter().map(|it| (it.0, Some(it.1))).collect(),
                     ..NewTopic::with_defaults(name, topic_id)
                 };
+                self.keep_min_isr(&mut topic, source_min_isr);
                 let mirrored = MirroredTopic {
                     mirror: Arc::clone(&mirror.name),
                     source_topic_id,
@@ -106,16 +109,16 @@ impl Controller {
         Ok(vec![AnyRecord::Mirror(record)])
     }
 
-    /// By default, a copy is as durable as its source if this cluster has the brokers for that.
-    fn mirrored_factor(&self, mirror: &MirrorImage, source_replica_count: usize) -> i16 {
-        let brokers = self
-            .image
-            .brokers()
-            .map(|it| self.image.withdrawal(it.node_id));
-        let broker_count = brokers.filter(|it| *it != Some(Withdrawal::Drain)).count();
-        let factor = source_replica_count.min(broker_count) as i16;
-        let factor = factor.max(self.config.default_replication_factor);
-        mirror.spec.replication_factor.unwrap_or(factor)
+    /// Gives a new topic its source's min ISR, unless it gets as much anyway or the mirror sets one.
+    fn keep_min_isr(&self, topic: &mut NewTopic, source_min_isr: u32) {
+        let factor = topic.replication_factor as usize;
+        let brokers = Vec::from_iter(self.image.brokers().map(|it| it.node_id));
+        let own = self.image.lowest_min_isr(&brokers, topic.topic_id, factor);
+        let is_set = topic.configs.iter().any(|it| it.0 == MIN_ISR_KEY);
+        if !is_set && own < factor.min(source_min_isr as usize) {
+            let value = Some(source_min_isr.to_string());
+            topic.configs.push((MIN_ISR_KEY.to_owned(), value));
+        }
     }
 
     pub(super) fn topic_of_mirror(

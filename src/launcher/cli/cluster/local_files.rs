@@ -244,15 +244,12 @@ impl LocalOptions {
         let listeners = (self.listeners().iter())
             .map(|(name, offset)| format!("{name}://127.0.0.1:{}", port + offset));
         let listeners = listeners.collect::<Vec<_>>().join(",");
-        let factor = nodes.len().min(3);
-        let min_insync = if nodes.len() >= 3 { 2 } else { 1 };
         let mut text = format!(
             "# Written by `ringlog cluster local`, which keeps your changes.\n\
              cluster.id={cluster_id}\nnode.id={id}\nprocess.roles=broker,controller\n\
              listeners={listeners}\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n\
-             log.dirs={}\ndefault.replication.factor={factor}\n\
-             min.insync.replicas={min_insync}\n",
+             log.dirs={}\n",
             escaped(data)
         );
         if self.first_port == Some(0) {

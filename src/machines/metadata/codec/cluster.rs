@@ -106,7 +106,7 @@ impl Writer {
                 self.broker(broker);
                 self.unsigned(status.state as u64);
                 self.unsigned(status.registered_at);
-                self.signed(i64::from(status.min_insync_replicas));
+                self.signed(i64::from(status.min_insync_replicas.unwrap_or(0)));
                 self.directories(&status.directories);
             }
             ClusterRecord::BrokerState {
@@ -190,7 +190,7 @@ impl Reader<'_> {
         Ok(BrokerStatus {
             state: self.broker_state()?,
             registered_at: self.unsigned()?,
-            min_insync_replicas: self.signed("min_insync_replicas")?,
+            min_insync_replicas: Some(self.signed("min_insync_replicas")?).filter(|it| *it > 0),
             directories: self.directories()?,
         })
     }

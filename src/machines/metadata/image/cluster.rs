@@ -11,7 +11,7 @@ use ringlog_base::types::{
 use super::{ApplyError, MetadataImage, only_forward};
 use crate::metadata::{
     AnyRecord, BrokerState, BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, ClusterRecord,
-    ConfigResource, MetadataDelta, MetadataRecord, PartitionExtra, RegisterBroker,
+    MetadataDelta, MetadataRecord, PartitionExtra, RegisterBroker,
 };
 
 /// The number of deleted topics whose IDs are kept.
@@ -176,24 +176,20 @@ impl MetadataImage {
         self.deleted.0.iter().copied()
     }
 
-    /// Returns the topic's `min.insync.replicas`. Without an override, that is the smallest value
-    /// in effect on any of `replicas`. The result is not capped at the number of replicas.
-    #[doc(hidden)]
-    pub fn configured_min_isr(&self, topic_id: TopicId, replicas: &[NodeId]) -> usize {
-        let set = |resource: ConfigResource| -> Option<u32> {
-            let text = self.config(&resource)?.get("min.insync.replicas")?;
-            text.trim().parse().ok()
+    /// Returns the number of registered brokers that are meant to get new replicas, even if they are
+    /// down: those that neither drain nor have cordoned all their log directories.
+    pub fn usable_broker_count(&self) -> usize {
+        let is_usable = |id: &&NodeId| {
+            self.withdrawal(**id) != Some(Withdrawal::Drain) && !self.is_cordoned(**id)
         };
-        let of_broker = |&id: &NodeId| {
-            set(ConfigResource::broker(id))
-                .or_else(|| set(ConfigResource::cluster()))
-                .or_else(|| Some(self.broker_status(id)?.min_insync_replicas))
-        };
-        let value = self
-            .topic(topic_id)
-            .and_then(|topic| set(ConfigResource::topic(Arc::clone(&topic.name))))
-            .or_else(|| replicas.iter().filter_map(of_broker).min());
-        value.unwrap_or(1).max(1) as usize
+        self.brokers.keys().filter(is_usable).count()
+    }
+
+    /// Returns whether a broker has cordoned all the log directories of its registration.
+    pub fn is_cordoned(&self, id: NodeId) -> bool {
+        let cordoned = self.cordoned_directories(id);
+        let mut online = self.broker_directories(id).iter();
+        !cordoned.is_empty() && online.all(|it| cordoned.contains(it))
     }
 
     /// Checks what [`ApplyError`] has no variants for: feature levels and broker epochs.
@@ -238,7 +234,10 @@ impl MetadataImage {
         match record {
             ClusterRecord::Register(broker, status) => {
                 let node_id = broker.node_id;
-                if let Some(known) = self.brokers.get(&node_id) {
+                // The same registration is repeated to correct its status.
+                if let Some(known) = self.brokers.get(&node_id)
+                    && **known != *broker
+                {
                     only_forward("a broker epoch", known.broker_epoch, broker.broker_epoch)?;
                 }
                 Arc::make_mut(&mut self.brokers).insert(node_id, Arc::new(broker.clone()));
@@ -249,7 +248,7 @@ impl MetadataImage {
                 let converted = BrokerStatus {
                     state: *state,
                     registered_at: 0,
-                    min_insync_replicas: 1,
+                    min_insync_replicas: None,
                     directories: Vec::new(),
                 };
                 let statuses = Arc::make_mut(&mut self.statuses);

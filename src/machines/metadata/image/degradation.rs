@@ -27,30 +27,80 @@ impl MetadataImage {
         degradation.is_some_and(|it| it.covers(state.directory_of(id)))
     }
 
-    /// Returns whether the ISR keeps enough healthy members, and more than one rack, without this
-    /// broker. A broker in maintenance does not count, because it is about to stop.
+    /// Returns whether a replica is degraded and running. Outside the ISR, it is then neither new
+    /// nor lost.
+    pub fn copies_while_degraded(&self, state: &PartitionImage, id: NodeId) -> bool {
+        self.is_degraded(state, id)
+            && self.is_active(id)
+            && !self.is_directory_offline(id, state.directory_of(id))
+    }
+
+    /// Returns whether a partition can do without this broker in its ISR, both now and when its
+    /// reassignment has ended.
     #[doc(hidden)]
     pub fn can_spare(&self, of: TopicIdPartition, id: NodeId) -> bool {
-        let Some(state) = self.partition(of) else {
+        let (Some(state), extra) = (self.partition(of), self.partition_extra(of)) else {
             return false;
         };
         // A reassignment ends only when its new replicas have joined.
-        if !state.replicas.contains(&id) || self.partition_extra(of).adding.contains(&id) {
+        if !state.replicas.contains(&id) || extra.adding.contains(&id) {
             return false;
         }
-        let mut others = state.isr.clone();
+        let factor = self.replication_factor(of);
+        if !self.suffice_without(of, id, state.isr.clone(), factor) {
+            return false;
+        }
+        if !extra.is_reassigning() || extra.removing.contains(&id) {
+            return true;
+        }
+        let mut target = state.replicas.clone();
+        target.retain(|it| !extra.removing.contains(it));
+        let factor = target.len();
+        target.retain(|it| state.isr.contains(it) || extra.adding.contains(it));
+        self.suffice_without(of, id, target, factor)
+    }
+
+    /// Returns whether an ISR of `members` keeps enough healthy ones, and more than one rack,
+    /// without broker `id`. A broker in maintenance does not count, because it is about to stop.
+    pub fn suffice_without(
+        &self,
+        of: TopicIdPartition,
+        id: NodeId,
+        members: Vec<NodeId>,
+        replication_factor: usize,
+    ) -> bool {
+        let Some(state) = self.partition(of) else {
+            return false;
+        };
+        let mut others = members;
         others
             .retain(|&it| it != id && !self.is_degraded(state, it) && !self.is_in_maintenance(it));
-        // Each of them may lead, and then applies its own default.
-        let min_isrs = others
-            .iter()
-            .map(|&it| self.configured_min_isr(of.topic_id, &[it]));
-        if others.len() < min_isrs.fold(REMAINING_COUNT_MIN, usize::max) {
+        // Each of them may lead, and then applies its own setting.
+        let min_isr = self.highest_min_isr(&others, of.topic_id, replication_factor);
+        if others.len() < min_isr.max(REMAINING_COUNT_MIN) {
             return false;
         }
         let rack = |id: NodeId| self.broker(id).and_then(|it| it.rack.as_deref());
         let has_one_rack = others.iter().all(|&it| rack(it) == rack(others[0]));
         !has_one_rack || rack(id) == rack(others[0])
+    }
+
+    /// Returns whether a replica outside the ISR copies without a throttle. Throttles are sized for
+    /// new copies, so a degraded replica could not keep up under one. Nor may they prolong an outage.
+    pub fn is_exempt_from_throttles(&self, of: TopicIdPartition, id: NodeId) -> bool {
+        let (Some(state), extra) = (self.partition(of), self.partition_extra(of)) else {
+            return false;
+        };
+        if !extra.adding.contains(&id) {
+            return self.is_degraded(state, id) || self.is_under_min_isr(of);
+        }
+        // A new copy would compete with the replicas that lack less.
+        let can_serve = |it: &&NodeId| {
+            state.isr.contains(it) || (!extra.adding.contains(it) && self.is_active(**it))
+        };
+        let factor = self.replication_factor(of);
+        let min_isr = self.highest_min_isr(&state.replicas, of.topic_id, factor);
+        state.replicas.iter().filter(can_serve).count() < min_isr
     }
 
     /// Returns whether a replica leaves the ISR, or may not join it, because it is degraded.

@@ -16,7 +16,7 @@ const BROKER_RESOURCE: i8 = 4;
 const CLIENT_METRICS_RESOURCE: i8 = 16;
 
 /// The override that Kafka sets for all brokers when it enables eligible leader replicas (KIP-966,
-/// which is on in new directories from 4.1): it equals the default of both Kafka and Ringlog.
+/// which is on in new directories from 4.1): it is only Kafka's default, and must not lower ours.
 const SET_BY_KAFKA: (&str, &str) = ("min.insync.replicas", "1");
 
 /// `ZkMigrationState`: a migration that has begun and not ended.

@@ -35,7 +35,7 @@ impl Driven {
         let mut driven = Driven::idle(AckClass::PowerSafe);
         driven.step(Event::PolicyChanged(LeaderPolicy {
             ack_class: AckClass::PowerSafe,
-            min_insync_replicas,
+            min_insync_replicas: Some(min_insync_replicas),
         }));
         driven.assign(0, assignment(0, isr));
         driven

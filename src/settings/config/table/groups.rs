@@ -109,7 +109,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
         .doc(
             "The replication factor with which `__consumer_offsets` is created. Unlike in Kafka, \
              it is capped at the number of brokers, unless it is set explicitly in a cluster. \
-             A cluster counts at least its combined voters and `default.replication.factor`.",
+             An explicit `default.replication.factor` counts as that many brokers.",
         ),
     positive("offsets.topic.segment.bytes", "104857600").doc(
         "The `segment.bytes` with which `__consumer_offsets` is created. Values below 1 MiB are \

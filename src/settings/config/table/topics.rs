@@ -3,7 +3,8 @@
 use super::super::key::{Key, Kind, Valid, same};
 
 const MIN_INSYNC_DOC: &str = "The minimum number of in-sync replicas for a write with acks=all. \
-    With fewer, the write fails with NOT_ENOUGH_REPLICAS.";
+    With fewer, the write fails with NOT_ENOUGH_REPLICAS. Unless it is set, it is 1 for a partition \
+    with fewer than three replicas.";
 
 const UNCLEAN_DOC: &str = "Whether an out-of-sync replica may become leader when no in-sync or \
     eligible replica is available. Such an election can lose acknowledged records.";
@@ -14,9 +15,12 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(1))
         .doc("The default number of partitions of a new topic."),
     Key::broker("default.replication.factor", Kind::Int)
-        .default("1")
+        .default("3")
         .valid(Valid::Between(1, i16::MAX as i64))
-        .doc("The default replication factor of a new topic."),
+        .doc(
+            "The default replication factor of a new topic. Unless it is set, it is capped at the \
+             number of brokers.",
+        ),
     Key::broker("auto.create.topics.enable", Kind::Boolean)
         .default("true")
         .doc("Whether a Metadata request for an unknown topic may create it."),
@@ -29,7 +33,7 @@ pub(super) const KEYS: &[Key] = &[
         .doc("The maximum number of partitions in one DescribeTopicPartitions response."),
     Key::broker("min.insync.replicas", Kind::Int)
         .dynamic()
-        .default("1")
+        .default("2")
         .valid(Valid::AtLeast(1))
         .doc(MIN_INSYNC_DOC),
     Key::topic(
@@ -37,7 +41,7 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Int,
         &[same("min.insync.replicas")],
     )
-    .default("1")
+    .default("2")
     .valid(Valid::AtLeast(1))
     .doc(MIN_INSYNC_DOC),
     Key::broker("unclean.leader.election.enable", Kind::Boolean)

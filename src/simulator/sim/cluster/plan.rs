@@ -192,6 +192,8 @@ pub(super) struct Plan {
     pub(super) rack_count: NodeId,
     /// Whether the administrator may reassign partitions, also to a broker that is down.
     pub(super) may_reassign: bool,
+    /// No setting gives the topics with three replicas and min ISR 2 those values.
+    pub(super) has_unset_defaults: bool,
     pub(super) faults: Vec<Event>,
     pub(super) background_faults: FaultPlan,
     pub(super) session_timeout: Duration,
@@ -246,6 +248,7 @@ impl Plan {
             has_balancer,
             rack_count: 0,
             may_reassign: true,
+            has_unset_defaults: false,
             faults,
             background_faults: draw_background_faults(random),
             session_timeout: Duration::from_millis(random.between(600, 1_500)) * session_factor,
@@ -258,6 +261,12 @@ impl Plan {
             sim.mount(node.machine, Path::new("/second"));
         }
         plan.complete(sim, random, has_transactions);
+        // With fewer combined voters, the factor depends on which brokers have registered.
+        if roles.starts_with("***") && !starts_as_single_node && sim.random("defaults").coin() {
+            plan.has_unset_defaults = true;
+            let is_set = |it: &String| it.starts_with("min.insync.replicas=");
+            plan.settings.retain(|it| !is_set(it));
+        }
         plan
     }
 
@@ -299,6 +308,7 @@ impl Plan {
             has_balancer: false,
             rack_count: 0,
             may_reassign: true,
+            has_unset_defaults: false,
             faults: Vec::new(),
             background_faults: draw_background_faults(random),
             session_timeout: Duration::from_millis(random.between(1_000, 1_500)),

@@ -253,7 +253,8 @@ impl Core {
 
     /// Returns the topics that are new or whose settings have changed.
     fn topics_changed(&self, image: &MetadataImage, delta: &MetadataDelta) -> Vec<TopicId> {
-        if self.are_ours(&delta.configs_changed) {
+        // The default min ISR depends on the feature levels.
+        if self.are_ours(&delta.configs_changed) || delta.features_changed {
             return all_topics(image);
         }
         let resources = delta.configs_changed.iter();
@@ -302,6 +303,9 @@ impl Core {
             let overrides = image.config(&resource).map_or(&none, |values| &**values);
             let (mut config, left_out) =
                 TopicSettings::resolve_stored(dynamic.settings(), overrides);
+            if !image.has_default_min_isr() {
+                config.min_insync_replicas.get_or_insert(1);
+            }
             if self.seams.sole_writer.reserves(image, topic.topic_id) {
                 (config.retention, config.retention_bytes) = (None, None);
                 config.is_reserved = true;

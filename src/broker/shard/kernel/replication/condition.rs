@@ -100,7 +100,7 @@ impl Core {
         image.partition(of).is_some_and(|state| {
             impaired.contains(&state.directory_of(node_id))
                 && !state.isr.contains(&node_id)
-                && state.isr.len() >= image.configured_min_isr(of.topic_id, &state.replicas)
+                && !image.is_under_min_isr(of)
         })
     }
 

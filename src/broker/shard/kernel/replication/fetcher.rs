@@ -227,8 +227,7 @@ impl Followed {
         }
         let (image, of) = (core.image(), self.replica.partition());
         image.partition(of).is_some_and(|state| {
-            state.isr.len() >= image.configured_min_isr(of.topic_id, &state.replicas)
-                && !image.is_degraded(state, core.config.node_id)
+            !image.is_under_min_isr(of) && !image.is_degraded(state, core.config.node_id)
         })
     }
 

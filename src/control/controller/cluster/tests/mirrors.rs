@@ -37,6 +37,7 @@ fn new_topic(name: &str) -> MirrorStep {
         source_topic_id: TopicId([8; 16]),
         partition_count: 1,
         source_replica_count: 3,
+        source_min_isr: 0,
         configs: Default::default(),
         created_at: 1,
     }
@@ -340,4 +341,21 @@ fn a_stored_pattern_with_a_comma_survives_changes_and_splits() {
     let groups = &cluster.image().mirror("n").unwrap().spec.groups;
     let groups = mirror_pattern(groups.as_deref().unwrap()).unwrap();
     assert!(groups.is_match("a,b") && !groups.is_match("a"));
+}
+
+#[test]
+fn a_copy_never_has_a_lower_min_isr_than_its_source_or_a_new_topic() {
+    // The brokers' own value is 2.
+    for (broker_count, of_source, stored) in [(3, 1, None), (3, 3, Some("3")), (1, 3, None)] {
+        let mut cluster = Cluster::of(broker_count);
+        assert_eq!(cluster.mirror("m", creation("a", "t")), Ok(true));
+        let mut step = new_topic("t");
+        if let MirrorStep::CreateTopic { source_min_isr, .. } = &mut step {
+            *source_min_isr = of_source;
+        }
+        assert_eq!(cluster.mirror_step(step), Ok(true));
+        let configs = cluster.image().config(&ConfigResource::topic("t"));
+        let value = configs.and_then(|it| it.get(MIN_ISR_KEY));
+        assert_eq!(value.map(String::as_str), stored);
+    }
 }

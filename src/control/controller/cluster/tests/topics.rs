@@ -68,7 +68,7 @@ fn replicas_are_in_different_racks() {
 }
 
 #[test]
-fn fenced_brokers_come_last_and_stopping_brokers_get_nothing() {
+fn fenced_and_then_stopping_brokers_come_last() {
     let mut cluster = Cluster::of(4);
     cluster.kill(1);
     cluster.beat(2, |heartbeat| heartbeat.wants_shutdown = true);
@@ -82,12 +82,16 @@ fn fenced_brokers_come_last_and_stopping_brokers_get_nothing() {
     cluster.beat(3, |heartbeat| heartbeat.directories.clear());
     assert!(place(&mut cluster, 6, 1).iter().all(|p| p.leader == 4));
 
-    let result = cluster.create("four", |topic| topic.replication_factor = 4);
+    for partition in place(&mut cluster, 6, 4) {
+        assert_eq!(partition.replicas[2..], [1, 2]);
+        assert_eq!(partition.isr, partition.replicas[..2]);
+    }
+    let result = cluster.create("five", |topic| topic.replication_factor = 5);
     assert!(
         result
             .message
             .unwrap()
-            .contains("only 3 broker(s) are registered")
+            .contains("only 4 broker(s) are registered")
     );
     let result = cluster.create("manual", |topic| {
         topic.assignments.push(ManualAssignment {

@@ -152,7 +152,10 @@ pub(in crate::sim::cluster) async fn move_to_directory(
 
 /// Retries until the topic exists.
 pub(super) async fn create_topic(link: &mut Link, topic: &TopicPlan) {
-    let configs = topic.configs(&mut link.shared.random());
+    let mut configs = topic.configs(&mut link.shared.random());
+    let is_default =
+        link.shared.plan.has_unset_defaults && topic.replication_factor == 3 && topic.min_isr == 2;
+    configs.retain(|(key, _)| !is_default || *key != "min.insync.replicas");
     let configs = configs.iter().map(|(key, value)| {
         CreatableTopicConfig::default()
             .with_name(text(key))
@@ -164,6 +167,7 @@ pub(super) async fn create_topic(link: &mut Link, topic: &TopicPlan) {
         .with_configs(configs.collect());
     loop {
         creatable.replication_factor = match link.shared.is_clustered.get() {
+            true if is_default => -1,
             true => topic.replication_factor as i16,
             false => 1,
         };

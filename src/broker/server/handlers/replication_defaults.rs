@@ -1,0 +1,32 @@
+//! Shows the values that the replication settings have while they are not set. They depend on the
+//! cluster, so the table of keys cannot give them.
+
+use ringlog_machines::metadata::{MIN_ISR_KEY, MetadataImage};
+use ringlog_settings::config::{Described, Settings};
+
+const FACTOR_KEY: &str = "default.replication.factor";
+
+/// Corrects the description of a topic with this replication factor.
+pub(super) fn show_for_topic(image: &MetadataImage, factor: usize, described: &mut [Described]) {
+    replace_default(described, MIN_ISR_KEY, image.min_isr_unless_set(factor));
+}
+
+/// Corrects the description of a broker to what a new topic would get.
+pub(super) fn show_for_broker(
+    image: &MetadataImage,
+    settings: &Settings,
+    described: &mut [Described],
+) {
+    let mut factor = settings.number(FACTOR_KEY) as usize;
+    if !settings.is_set(FACTOR_KEY) {
+        factor = factor.min(image.usable_broker_count()).max(1);
+        replace_default(described, FACTOR_KEY, factor);
+    }
+    show_for_topic(image, factor, described);
+}
+
+fn replace_default(described: &mut [Described], name: &str, value: usize) {
+    if let Some(one) = described.iter_mut().find(|it| it.key.name == name) {
+        one.replace_default(&value.to_string());
+    }
+}
