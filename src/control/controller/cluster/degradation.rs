@@ -86,6 +86,12 @@ impl Controller {
         self.confirm_slow_brokers(draft)?;
         for id in Vec::from_iter(draft.image.degradations().map(|it| it.0)) {
             self.leave_out(draft, id, false);
+            // A reassignment may have stopped needing it without any change of the partition.
+            for (of, extra) in self.image.partition_extras() {
+                if extra.is_reassigning() && draft.image.is_left_out(of, id) {
+                    draft.change(of, |_, _| ());
+                }
+            }
         }
         Ok(())
     }

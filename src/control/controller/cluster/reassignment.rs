@@ -123,20 +123,26 @@ impl PartitionChange {
     }
 
     /// Completes the reassignment once every new replica is in sync and the target has min ISR
-    /// in-sync replicas. As in Kafka, a lower replication factor needs the whole target in sync.
+    /// in-sync replicas. As in Kafka, a lower replication factor needs the whole target in sync. A
+    /// degraded replica rejoins only if the target needs it, so nothing else may wait for it.
     pub(super) fn complete_reassignment(&mut self, image: &MetadataImage) {
         if !self.extra.is_reassigning() {
             return;
         }
         let target = without(&self.state.replicas, &self.extra.removing);
         let lagging = without(&target, &self.state.isr);
-        let in_sync = target.len() - lagging.len();
+        let in_sync = without(&target, &lagging);
         let is_shrinking = self.extra.adding.len() < self.extra.removing.len();
-        if lagging
-            .iter()
-            .any(|id| is_shrinking || self.extra.adding.contains(id))
-            || in_sync < self.min_isr_of(image, &target).max(1)
-        {
+        let is_awaited = |&id: &NodeId| {
+            if self.extra.adding.contains(&id) {
+                true
+            } else if image.copies_while_degraded(&self.state, id) {
+                !image.suffice_without(self.of, id, in_sync.clone(), target.len())
+            } else {
+                is_shrinking
+            }
+        };
+        if lagging.iter().any(is_awaited) || in_sync.len() < self.min_isr_of(image, &target) {
             return;
         }
         // The copy may be needed to replace the broker that is down, instead of a live replica.

@@ -1,6 +1,7 @@
 //! Scenarios on a simulated cluster with the default timeouts, which `cluster` shortens.
 
 mod balancer;
+mod beside_degraded;
 mod catching_up;
 mod clocks;
 mod connection_limits;

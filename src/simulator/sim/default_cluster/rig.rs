@@ -17,7 +17,7 @@ use ringlog_base::protocol::messages::incremental_alter_configs_request::{
 use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
 use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ringlog_base::protocol::messages::*;
-use ringlog_base::types::NodeId;
+use ringlog_base::types::{NodeId, Release};
 use ringlog_broker::server::{BrokerPlan, run_shard};
 use ringlog_broker::shard::{RandomMoves, Shard};
 use ringlog_runtime::io::sim::{MachineId, PortFault, ProcessId, SimOptions, Simulation};
@@ -129,6 +129,24 @@ impl Rig {
         settings: &[&str],
         adjust: impl Fn(BrokerPlan, NodeId) -> BrokerPlan + 'static,
     ) -> Rig {
+        let release = Release::CURRENT;
+        Rig::format_and_start(sim, node_count, voter_count, release, settings, adjust)
+    }
+
+    /// Like [`Rig::start`], but with the feature levels of an earlier release.
+    pub(super) fn start_at(release: Release, node_count: usize, settings: &[&str]) -> Rig {
+        let sim = Simulation::new(SimOptions::with_seed(0));
+        Rig::format_and_start(sim, node_count, node_count, release, settings, |it, _| it)
+    }
+
+    fn format_and_start(
+        sim: Simulation,
+        node_count: usize,
+        voter_count: usize,
+        release: Release,
+        settings: &[&str],
+        adjust: impl Fn(BrokerPlan, NodeId) -> BrokerPlan + 'static,
+    ) -> Rig {
         let machines = Vec::from_iter((0..node_count).map(|_| sim.add_machine()));
         let mut rig = Rig {
             sim,
@@ -141,7 +159,8 @@ impl Rig {
         for (id, &machine) in (1..).zip(&machines) {
             let formatted = config(&machines, voter_count, id, settings);
             rig.sim.run(machine, |reactor| async move {
-                Shard::format(&reactor, &formatted).await.unwrap();
+                let outcome = Shard::format_as(&reactor, &formatted, None, &[], release);
+                outcome.await.unwrap();
             });
             let node = Node::start(&rig, machine, config(&machines, voter_count, id, settings));
             rig.nodes.push(node);

@@ -183,6 +183,7 @@ fn replicate(
     if !is_in_sync
         && replica.state.role.throttled().as_leader
         && let Some(rate) = core.replication.rates().leader
+        && !image.is_exempt_from_throttles(replica.partition(), node_id)
     {
         let throttle = &core.replication.throttles.leader;
         access.throttled_size_max = throttle.allowance(core.reactor.now(), rate);

@@ -194,3 +194,87 @@ fn nothing_is_degraded_before_the_upgrade_is_finalized() {
     assert_eq!(code, KafkaErrorCode::UNSUPPORTED_VERSION.code());
     assert_eq!(cluster.show(of), "leader 1 isr [1, 2, 3]");
 }
+
+#[test]
+fn a_reassignment_ends_without_a_degraded_replica_that_its_target_can_spare() {
+    for is_degraded_first in [true, false] {
+        let mut cluster = Cluster::of(4);
+        let of = cluster.partition_on(&[1, 2, 3, 4]);
+        cluster.set_isr(of, &[1, 2, 4]);
+        if is_degraded_first {
+            cluster.order(3, false);
+        }
+        cluster.reassign(Some(&[1, 2, 3]));
+        cluster.order(3, false);
+        cluster.send(ClusterRequest::Tick);
+        assert_eq!(cluster.show(of), "leader 1 isr [1, 2]");
+    }
+}
+
+#[test]
+fn a_degraded_replica_rejoins_for_a_target_that_needs_it() {
+    // It is needed for a second copy in the first two cases, and for min ISR in the last.
+    for (min_isr, target, isr) in [
+        ("1", &[1, 3][..], &[1, 2, 5][..]),
+        ("1", &[4, 3], &[1, 2, 5, 4]),
+        ("3", &[3, 4, 5], &[1, 2, 5, 4]),
+    ] {
+        let mut cluster = Cluster::of(5);
+        let of = cluster.partition_on(&[1, 2, 3, 5]);
+        cluster.configure((2, "t"), MIN_ISR_KEY, min_isr);
+        cluster.order(3, false);
+        cluster.reassign(Some(target));
+        cluster.set_isr(of, isr);
+        assert!(cluster.image().partition_extra(of).is_reassigning());
+        cluster.set_isr(of, &[isr, &[3]].concat());
+        cluster.send(ClusterRequest::Tick);
+        assert_eq!(cluster.state(of).replicas, target);
+        assert_eq!(cluster.state(of).isr.len(), target.len());
+    }
+}
+
+#[test]
+fn a_move_of_the_same_size_waits_for_a_second_copy() {
+    let mut cluster = Cluster::of(4);
+    let of = cluster.partition_on(&[1, 3]);
+    cluster.configure((2, "t"), MIN_ISR_KEY, "1");
+    cluster.set_isr(of, &[1]);
+    cluster.order(3, false);
+    cluster.reassign(Some(&[4, 3]));
+    cluster.set_isr(of, &[1, 4]);
+    assert_eq!(
+        cluster.show(of),
+        "leader 1 isr [1, 4] adding [4] removing [1]"
+    );
+}
+
+#[test]
+fn throttles_spare_a_degraded_replica_and_those_that_min_isr_needs() {
+    let mut cluster = Cluster::of(4);
+    let of = cluster.partition_on(&[1, 2, 3]);
+    cluster.reassign(Some(&[1, 2, 3, 4]));
+    let exempt = |cluster: &Cluster| {
+        let outside = (1..=4).filter(|id| !cluster.state(of).isr.contains(id));
+        Vec::from_iter(outside.filter(|id| cluster.image().is_exempt_from_throttles(of, *id)))
+    };
+    cluster.set_isr(of, &[1, 2]);
+    assert!(exempt(&cluster).is_empty());
+    cluster.set_isr(of, &[1]);
+    assert_eq!(exempt(&cluster), [2, 3]);
+    cluster.set_isr(of, &[1, 2]);
+    cluster.order(3, false);
+    cluster.order(4, false);
+    assert_eq!(exempt(&cluster), [3]);
+    cluster.kill(2);
+    cluster.kill(3);
+    assert_eq!(exempt(&cluster), [2, 3, 4]);
+}
+
+#[test]
+fn new_partitions_avoid_a_degraded_broker() {
+    let mut cluster = Cluster::of(4);
+    cluster.order(3, false);
+    let created = cluster.create("t", |topic| topic.partition_count = 8);
+    let topic = cluster.image().topic(created.topic_id).unwrap();
+    assert!(topic.partitions.iter().all(|it| !it.replicas.contains(&3)));
+}

@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{MoveReason, TopicIdPartition};
+use ringlog_base::types::{MoveReason, NodeId, TopicIdPartition};
 use ringlog_clients::client::replica_session::Position;
 
 use super::{Fetcher, Followed};
@@ -222,6 +222,10 @@ pub(super) fn limit_of(core: &Core, replica: &Replica) -> Option<Limit> {
     if replica.state.role.follower()?.is_in_sync {
         return None;
     }
+    let image = core.image();
+    if image.is_exempt_from_throttles(replica.partition(), core.config.node_id) {
+        return None;
+    }
     let rates = core.replication.rates();
     if let Some(rate) = rates
         .follower
@@ -229,12 +233,14 @@ pub(super) fn limit_of(core: &Core, replica: &Replica) -> Option<Limit> {
     {
         return Some(Limit::Operator(rate));
     }
-    let image = core.image();
     let extra = image.partition_extra(replica.partition());
     let is_moving = extra.move_reason.is_some() && extra.adding.contains(&core.config.node_id);
     let rate = rates.balancer.filter(|_| is_moving)?;
     let state = image.partition(replica.partition())?;
-    let is_missing = |id| !state.isr.contains(id) && !extra.adding.contains(id);
+    let is_missing = |id: &NodeId| {
+        let keeps_copying = image.copies_while_degraded(state, *id);
+        !state.isr.contains(id) && !extra.adding.contains(id) && !keeps_copying
+    };
     let is_urgent =
         extra.move_reason == Some(MoveReason::Disk) || state.replicas.iter().any(is_missing);
     Some(Limit::Balancer(CopyLimit { rate, is_urgent }))
