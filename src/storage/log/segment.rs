@@ -100,6 +100,8 @@ pub(super) struct Segment {
     pub(super) manifest: Cell<Option<SegmentManifest>>,
     /// The number of reads of its file that are in progress.
     pub(super) reader_count: Cell<usize>,
+    /// Notified when the last of them ends.
+    pub(super) reads_ended: Notify,
     /// Its part of the directory's budget for blocks that are allocated ahead.
     pub(super) ahead_size: Cell<u64>,
     pub(super) allocation: Cell<Allocation>,
@@ -144,6 +146,7 @@ impl Segment {
             state: Cell::new(SegmentState::new(Phase::Sealed)),
             manifest: Cell::new(None),
             reader_count: Cell::new(0),
+            reads_ended: Notify::new(),
             ahead_size: Cell::new(0),
             allocation: Cell::default(),
             changed: Notify::new(),
@@ -258,14 +261,10 @@ impl Segment {
         self.index.replace(None);
     }
 
-    /// Waits until the file has no readers. A dropped segment gets no new ones.
+    /// Waits until the file has no readers. A dropped segment or a closed log gets no new ones.
     pub(super) async fn unread(&self) {
-        loop {
-            let changed = self.changed.notified();
-            if self.reader_count.get() == 0 {
-                return;
-            }
-            changed.await;
+        while self.reader_count.get() > 0 {
+            self.reads_ended.notified().await;
         }
     }
 
@@ -281,8 +280,8 @@ pub(super) struct ReadLease(Rc<Segment>);
 impl Drop for ReadLease {
     fn drop(&mut self) {
         self.0.reader_count.update(|it| it - 1);
-        if self.0.is_dropped() {
-            self.0.changed.notify_all();
+        if self.0.reader_count.get() == 0 {
+            self.0.reads_ended.notify_all();
         }
     }
 }

@@ -37,6 +37,7 @@ copied_cells! {
         index_facts: Cell::default(),
         aborted: RefCell::new(AbortIndex::in_memory(0, Vec::new(), false)),
         reader_count: Cell::new(0),
+        reads_ended: Notify::new(),
         changed: Notify::new(),
     }
 }

@@ -79,6 +79,27 @@ fn a_file_stays_while_it_is_read() {
     }
 }
 
+/// One task removes all of a directory's files, so the others would stay too.
+#[test]
+fn a_deleted_log_is_removed_when_its_last_read_ends() {
+    run(&simulation(6), |reactor| async move {
+        let directory = open_directory(&reactor).await;
+        let log = with_sealed_segment(&reactor, &directory).await;
+        let lease = log.inner.core.borrow().segments[&0].lease();
+        log.delete().await.unwrap();
+        let deleted_count = async || {
+            let entries = directory.disk().list_dir(directory.path()).await.unwrap();
+            let deleted = entries.iter().filter(|it| it.name.ends_with("-delete"));
+            deleted.count()
+        };
+        reactor.sleep(directory.delete_delay() + DELAY).await;
+        assert_eq!(deleted_count().await, 1);
+        drop(lease);
+        reactor.sleep(DELAY).await;
+        assert_eq!(deleted_count().await, 0);
+    });
+}
+
 /// A backup may consist of hard links, as from `cp -al`.
 #[test]
 fn a_file_with_another_name_is_not_shrunk() {
