@@ -230,6 +230,7 @@ fn initial_controllers_form_a_cluster_with_any_cluster_id() {
     let arguments = ["-t", ID, "--initial-controllers", &list];
     for id in 1..=3 {
         assert_eq!(formatted(&cluster, id, &arguments).lines().count(), 1);
+        cluster.configure(id, "controller.quorum.wait.for.all.voters.enable=false");
     }
     cluster.start_nodes(&[1, 2]);
     assert_eq!(cluster.metadata(2).cluster_id, Some(text(ID)));

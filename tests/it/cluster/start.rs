@@ -134,7 +134,9 @@ fn a_standalone_controller_founds_a_dynamic_quorum() {
 #[test]
 fn a_wrong_cluster_id_and_a_duplicate_node_id_are_refused() {
     let mut cluster = TestCluster::new(&THREE, &[]);
-    cluster.format_and_start(&[1, 2]);
+    cluster.format_and_start(&[1, 2, 3]);
+    cluster.stop(3);
+    cluster.wipe(3);
     cluster.format(3, "another-cluster");
     assert_start_refused(&mut cluster, 3, &["another-cluster", CLUSTER_ID]);
     cluster.add_node(4, Roles::Broker);
@@ -182,7 +184,7 @@ fn a_node_without_a_quorum_says_so_and_is_healthy_but_not_ready() {
     assert_eq!(meta_properties(&cluster.data(1)), identity);
 
     cluster.spawn(1);
-    cluster.format_and_start(&[2]);
+    cluster.format_and_start(&[2, 3]);
     cluster.wait_until_ready(1);
     assert_eq!(status(pages, "/readyz"), Some(200));
 }
@@ -190,7 +192,9 @@ fn a_node_without_a_quorum_says_so_and_is_healthy_but_not_ready() {
 #[test]
 fn a_second_single_node_is_not_converted() {
     let mut cluster = TestCluster::new(&THREE, &[]);
-    cluster.format_and_start(&[2, 3]);
+    cluster.format_and_start(&[1, 2, 3]);
+    cluster.kill(1);
+    cluster.wipe(1);
     copy(&Path::new(DATA).join("format-1-clean"), &cluster.data(1));
     assert_start_refused(&mut cluster, 1, &[CLUSTER_ID]);
 }

@@ -82,9 +82,10 @@ fn nodes_with_certificates_replicate_and_fail_over_and_others_stay_out() {
     let authority = Authority::new("cluster").unwrap();
     let mutual = "listener.name.controller.ssl.client.auth=required";
     let mut cluster = cluster("SSL", &authority, &[mutual]);
+    cluster.start_nodes(&[1, 2, 3]);
+    cluster.stop(3);
     certify(&cluster, 3, &authority, "guest");
     cluster.spawn(3);
-    cluster.start_nodes(&[1, 2]);
     wait_for_any_log(&cluster, &[1, 2], "User:guest");
     cluster.kill(3);
     cluster.wait_for_brokers(1, &[1, 2]);
@@ -160,9 +161,10 @@ fn the_quorum_admits_a_node_only_with_the_right_password() {
         &login("rightpassword"),
     ];
     let mut cluster = cluster("SASL_SSL", &Authority::new("cluster").unwrap(), &settings);
+    cluster.start_nodes(&[1, 2, 3]);
+    cluster.stop(3);
     cluster.configure(3, &login("wrongpassword"));
     cluster.spawn(3);
-    cluster.start_nodes(&[1, 2]);
     wait_for_any_log(&cluster, &[1, 2], "password");
     cluster.kill(3);
     cluster.wait_for_brokers(1, &[1, 2]);

@@ -1,11 +1,10 @@
 //! The image's default command, which formats a new cluster node as Kafka's image does.
 //!
-//! An empty directory may be a lost or unmounted volume, so three rules protect the data:
+//! An empty directory may be a lost or unmounted volume, so these rules protect the data:
 //!
-//! - A node is formatted only if all of its directories are empty.
+//! - A node is formatted only if all of its directories are empty, and none is below a mount point
+//!   that is listed but not mounted.
 //! - The default cluster ID is used only for that, and is never compared with stored data.
-//! - A new quorum needs every voter, because the absent one may hold the cluster's metadata. This
-//!   applies at every startup, since a node may restart between formatting and the first election.
 
 use std::fs;
 use std::io::{ErrorKind, Write};
@@ -23,8 +22,6 @@ use crate::cli::start::{self, ConfigArgs};
 /// The ID that `apache/kafka` uses without `CLUSTER_ID`.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-const WAIT_FOR_ALL_VOTERS: &str = "controller.quorum.wait.for.all.voters.enable=true";
-
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct NodeArgs {
     #[command(flatten)]
@@ -37,8 +34,7 @@ pub(in crate::cli) struct NodeArgs {
 impl NodeArgs {
     fn with_defaults(&self) -> Result<ConfigArgs> {
         let (given, mut args) = (self.config.load_silently()?, self.config.clone());
-        let defaults = self.defaults.iter().map(String::as_str);
-        for setting in defaults.chain([WAIT_FOR_ALL_VOTERS]) {
+        for setting in &self.defaults {
             let (key, _) = setting
                 .split_once('=')
                 .context("--default needs KEY=VALUE")?;

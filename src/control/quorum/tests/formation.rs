@@ -50,8 +50,9 @@ fn voters_that_start_together_elect_a_leader_at_once() {
 }
 
 #[test]
-fn a_minority_waits_and_a_late_voter_joins() {
+fn if_a_majority_suffices_a_minority_waits_and_a_late_voter_joins() {
     let mut cluster = Cluster::new(1, 3);
+    cluster.configure(|options| options.config.waits_for_all_voters = false);
     cluster.start(1);
     cluster.sim.run_for(SECOND * 15);
     let reason = cluster.quorum(1).unwrap().waiting_reason();
@@ -68,7 +69,6 @@ fn a_minority_waits_and_a_late_voter_joins() {
 #[test]
 fn waiting_for_all_voters_delays_only_the_first_election() {
     let mut cluster = Cluster::new(1, 3);
-    cluster.configure(|options| options.config.waits_for_all_voters = true);
     cluster.start(0);
     cluster.start(1);
     cluster.sim.run_for(SECOND * 15);
@@ -85,10 +85,9 @@ fn waiting_for_all_voters_delays_only_the_first_election() {
 }
 
 #[test]
-fn two_empty_voters_that_wait_for_all_never_replace_the_quorum() {
+fn two_empty_voters_never_replace_the_quorum() {
     for survivor in 0..3 {
         let mut cluster = Cluster::started(survivor as u64, 3);
-        cluster.configure(|options| options.config.waits_for_all_voters = true);
         cluster.converge();
         cluster.kill(survivor);
         let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
@@ -121,7 +120,7 @@ fn two_empty_voters_that_wait_for_all_never_replace_the_quorum() {
 fn formation_survives_power_loss_at_any_time() {
     for seed in 0..50 {
         let mut cluster = Cluster::new(seed, 3);
-        cluster.configure(|options| options.config.waits_for_all_voters = seed >= 40);
+        cluster.configure(|options| options.config.waits_for_all_voters = seed >= 20);
         let mut random = cluster.sim.random("cuts");
         for _ in 0..4 {
             for node in 0..3 {
@@ -153,7 +152,7 @@ fn a_converted_node_grows_to_three_voters_despite_power_loss() {
         let mut random = cluster.sim.random("cuts");
         cluster.start(0);
         cluster.start(2);
-        cluster.sim.run_for(SECOND);
+        cluster.sim.run_for(SECOND * 5);
         check_founding(&cluster, 1).unwrap();
         found(&cluster, 1);
         for _ in 0..seed % 5 {
@@ -218,7 +217,9 @@ fn only_the_node_with_the_wrong_cluster_id_stops() {
         cluster.start(1);
         cluster.start(2);
         if starts_late {
-            cluster.leader();
+            cluster.start(0);
+            cluster.await_voters(&[0, 1, 2]);
+            cluster.replace_disk(0);
         }
         for node in [0, observer] {
             cluster.members[node].options.cluster_id = "second".to_owned();
@@ -227,6 +228,8 @@ fn only_the_node_with_the_wrong_cluster_id_stops() {
             assert!(reason.contains("cluster ID second") && reason.contains("cluster ID first"));
             assert_eq!(cluster.file(node), None);
         }
+        cluster.members[0].options.cluster_id = "first".to_owned();
+        cluster.start(0);
         cluster.converge();
         assert!(cluster.is_running(1) && cluster.is_running(2));
     }
@@ -310,7 +313,10 @@ fn initial_voters_form_a_quorum_and_may_then_move_or_leave() {
     cluster.start(0);
     cluster.sim.run_for(SECOND * 10);
     let reason = cluster.quorum(0).unwrap().waiting_reason();
-    assert!(reason.contains("needs 2 of its 3 voters"), "{reason}");
+    assert!(reason.contains("needs 3 of its 3 voters"), "{reason}");
+    cluster.kill(0);
+    cluster.configure(|options| options.config.waits_for_all_voters = false);
+    cluster.start(0);
     cluster.start(1);
     cluster.write(cluster.leader(), 3, 8);
     let absent = cluster.describe(0).voters.remove(2);

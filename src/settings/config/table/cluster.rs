@@ -49,12 +49,12 @@ pub(in crate::config) const KEYS: &[Key] = &[
         "controller.quorum.wait.for.all.voters.enable",
         Kind::Boolean,
     )
-    .default("false")
+    .default("true")
     .own()
     .doc(
-        "Whether a new quorum forms only with every listed voter present, instead of a \
-             majority. Enable it wherever empty directories are formatted automatically, as the \
-             container image does. It has no effect on an existing quorum.",
+        "Whether a new quorum forms only with every listed voter present. With `false` a majority \
+         suffices, so voters with empty directories can form a second cluster. It has no effect \
+         on an existing quorum.",
     ),
     at_least(
         "controller.quorum.election.timeout.ms",

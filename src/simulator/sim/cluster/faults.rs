@@ -304,10 +304,11 @@ impl Cluster {
             self.shared.count(Event::InterruptedConversion);
         }
         self.restart_after(1, Duration::ZERO);
-        // Two nodes without metadata that cannot reach node 1 would form their own quorum.
         self.format(2);
         self.restart_after(2, self.outage());
-        self.eventually(|cluster| cluster.check_voters(vec![1, 2]));
+        if self.shared.one_in(2) {
+            self.eventually(|cluster| cluster.check_voters(vec![1, 2]));
+        }
         self.format(3);
         self.restart_after(3, self.outage());
     }
