@@ -19,6 +19,7 @@ use crate::shard::cluster;
 use crate::shard::cluster::node::leave_cluster;
 use crate::shard::cluster::start::Sockets;
 use crate::shard::kernel::calls::ShardMoves;
+use crate::shard::kernel::clock;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::directories::{LogDirState, storage};
 use crate::shard::kernel::error::ShardError;
@@ -131,6 +132,7 @@ impl Shard {
         let directories = core.open_prepared(&prepared.directories).await?;
         let disk = prepare::report_disks(&prepared.directories, &core.opened_directories());
         journals::load_on_all_shards(core, directories).await?;
+        clock::file::load(core).await?;
         let partition_count = match prepared.is_cluster {
             true => cluster::start::start(core, &prepared, sockets).await?,
             false => start_single_node(core, prepared.first_release, sockets.endpoints).await?,
@@ -151,6 +153,7 @@ impl Shard {
             let retaining = retention::run(Rc::clone(core), index);
             core.reactor().spawn(retaining).detach();
         }
+        clock::file::start_saving(core).await;
         core.mark_open();
         verification::start(core);
         start_balancing(core);
@@ -171,6 +174,7 @@ impl Shard {
         core.begin_closing();
         stop_supervising(core).await;
         leave_cluster(core).await;
+        clock::file::save_at_shutdown(core).await;
         let mut entries = EntriesByDirectory::new();
         let mut failure = core.first_failure();
         for reply in core.ask_all_while(ShardMoves::End, stop_logs) {

@@ -69,7 +69,7 @@ impl KernelPlan {
             budgets: NodeBudgets::new(&config, shard_count),
             cleaner: CleanerResources::new(shard_count * config.log_dirs.len()),
             journals: Journals::new(&config),
-            clock: ClockGuard::new(&config.settings),
+            clock: ClockGuard::default(),
             producer_usage: ProducerUsage::default(),
             verified_times: VerifiedTimes::new(config.log_dirs.len()),
             broken: Broken::default(),

@@ -68,7 +68,8 @@ pub(super) const KEYS: &[Key] = &[
         .default("true")
         .doc(
             "Pauses all deletion by time while this node's clock is over an hour ahead of most \
-             voters' clocks, or after it has jumped forward by that much. `false` ends a pause.",
+             voters' clocks, after it has jumped forward by that much, or after a stop of over \
+             five days. `false` ends a pause.",
         ),
     Key::broker("log.retention.clock.jump.pause.ms", Kind::Long)
         .own()
@@ -77,7 +78,8 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(0))
         .doc(
             "How long deletion by time pauses after a forward jump of the clock that the other \
-             voters do not confirm, as on a single node.",
+             voters do not confirm, as on a single node. Only running time counts, summed over \
+             restarts.",
         ),
     Key::broker("log.disk.reserve.bytes", Kind::Long)
         .own()

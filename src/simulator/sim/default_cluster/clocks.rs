@@ -23,7 +23,8 @@ use crate::sim::tiering::Store;
 use crate::sim::wire::{text, topic_name};
 
 const MINUTE_MS: i64 = 60_000;
-const YEAR_MS: i64 = 365 * 24 * 60 * MINUTE_MS;
+const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
+const YEAR_MS: i64 = 365 * DAY_MS;
 
 /// The timestamps with which ListOffsets asks for the log start and the local log start.
 const EARLIEST: i64 = -2;
@@ -328,11 +329,62 @@ fn a_broker_that_starts_with_a_wrong_clock_needs_only_most_voters() {
 }
 
 #[test]
-fn a_voter_that_was_never_reached_causes_no_pause() {
+fn a_voter_that_reaches_too_few_others_judges_its_clock_by_its_last_run() {
     let (rig, topic) = restart_ahead(3, 1);
     rig.sim.kill(rig.node(3).process);
     rig.sim.run_for(20 * SECOND);
+    assert_eq!((topic.start(&rig), paused_count(&rig)), (0, 1.0));
+    rig.sim.run_for(JUMP_PAUSE);
     assert_eq!((topic.start(&rig), paused_count(&rig)), (3, 0.0));
+}
+
+#[test]
+fn a_pause_survives_restarts_and_ends_after_its_running_time() {
+    let endings: [fn(&Rig); 3] = [
+        |rig| rig.node(1).stop.set(),
+        |rig| rig.sim.kill(rig.node(1).process),
+        |rig| rig.sim.power_cut(rig.node(1).machine),
+    ];
+    let mut rig = start(1);
+    // The shorter pause of the static settings must not apply during startup.
+    rig.configure("log.retention.clock.jump.pause.ms", "100000");
+    let topic = Topic::create(&rig, 1, "plain", &[]).fill(&rig);
+    // Shorter than a plausible stop, so only the saved pause protects the records.
+    jump(&rig, 1, 2 * DAY_MS);
+    for end in endings {
+        rig.sim.run_for(25 * SECOND);
+        end(&rig);
+        rig.sim.run_for(JUMP_PAUSE);
+        rig.restart(SETTINGS);
+        assert_eq!((topic.start(&rig), paused_count(&rig)), (0, 1.0));
+    }
+    rig.sim.run_for(30 * SECOND);
+    assert_eq!((topic.start(&rig), paused_count(&rig)), (3, 0.0));
+    rig.sim.kill(rig.node(1).process);
+    rig.restart(SETTINGS);
+    assert_eq!(paused_count(&rig), 0.0);
+}
+
+#[test]
+fn a_long_stop_or_a_corrupt_file_starts_a_pause_and_a_weekend_does_not() {
+    for (stop_ms, is_corrupt, expected) in [
+        (3 * DAY_MS, false, (3, 0.0)),
+        (8 * DAY_MS, false, (0, 1.0)),
+        (3 * DAY_MS, true, (0, 1.0)),
+    ] {
+        let mut rig = start(1);
+        let topic = Topic::create(&rig, 1, "plain", &[]).fill(&rig);
+        rig.sim.kill(rig.node(1).process);
+        jump(&rig, 1, stop_ms);
+        if is_corrupt {
+            let path = "/data/.ringlog-clock".as_ref();
+            assert!(rig.sim.corrupt(rig.node(1).machine, path, 3));
+        }
+        rig.restart(SETTINGS);
+        assert_eq!((topic.start(&rig), paused_count(&rig)), expected);
+        rig.sim.run_for(JUMP_PAUSE);
+        assert_eq!((topic.start(&rig), paused_count(&rig)), (3, 0.0));
+    }
 }
 
 const ANY_TIMESTAMP: (&str, &str) = ("message.timestamp.after.max.ms", "9223372036854775807");

@@ -8,7 +8,7 @@ use ringlog_base::types::{ClockReading, Monotonic, ShardId, Timestamp, date_time
 use ringlog_control::quorum::VoterClocks;
 use ringlog_settings::config::Settings;
 
-use super::rules::{ClockCheck, ClockSettings, Verdict};
+use super::rules::{ClockCheck, ClockSettings, SavedClock, Verdict};
 use crate::shard::kernel::core::{Core, Shard};
 
 /// How often the warning is repeated during a pause.
@@ -18,9 +18,10 @@ const REMEDY: &str =
     "correct the clock, or set log.retention.clock.check.enable=false if it is right";
 
 /// One for each node. All shards share it, as they share the monotonic clock's origin.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(in crate::shard) struct ClockGuard(Arc<Mutex<State>>);
 
+#[derive(Default)]
 struct State {
     check: ClockCheck,
     /// When the current pause was last logged.
@@ -28,13 +29,6 @@ struct State {
 }
 
 impl ClockGuard {
-    pub(in crate::shard) fn new(broker: &Settings) -> ClockGuard {
-        ClockGuard(Arc::new(Mutex::new(State {
-            check: ClockCheck::new(ClockSettings::of(broker)),
-            warned_at: None,
-        })))
-    }
-
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -69,8 +63,8 @@ impl Core {
     ///
     /// **Invariant:** a deleter uses this value, and does not read the wall clock again.
     pub(in crate::shard) fn expiry_time(&self) -> Option<Timestamp> {
-        let (verdict, wall) = self.judge_clock();
-        (verdict == Verdict::Trusted).then_some(wall)
+        let (verdict, state) = self.judge_clock();
+        (verdict == Verdict::Trusted).then_some(state.wall)
     }
 
     /// Lets a pause begin or end, and be logged, although nothing is to be deleted right now.
@@ -92,7 +86,7 @@ impl Core {
     }
 
     pub(in crate::shard) fn configure_clock(&self, broker: &Settings) {
-        self.clock.state().check.settings = ClockSettings::of(broker);
+        self.clock.state().check.settings = Some(ClockSettings::of(broker));
         self.check_clock();
     }
 
@@ -106,20 +100,38 @@ impl Core {
             .set_gauge(ShardGauge::ClockDeletionPaused, i64::from(is_paused));
     }
 
-    fn judge_clock(&self) -> (Verdict, Timestamp) {
-        // Reading the clocks under the lock keeps the readings of all shards in order.
-        let mut state = self.clock.state();
-        let now = ClockReading {
+    pub(super) fn restore_clock(&self, saved: SavedClock) {
+        let now = self.read_clock();
+        self.clock.state().check.restore(saved, now);
+    }
+
+    pub(super) fn clock_to_save(&self) -> SavedClock {
+        self.judge_clock().1
+    }
+
+    pub(super) fn clock_save_step(&self) -> Duration {
+        self.clock.state().check.save_step()
+    }
+
+    fn read_clock(&self) -> ClockReading {
+        ClockReading {
             wall: self.reactor.wall_clock(),
             at: self.reactor.now(),
-        };
+        }
+    }
+
+    fn judge_clock(&self) -> (Verdict, SavedClock) {
+        // Reading the clocks under the lock keeps the readings of all shards in order.
+        let mut state = self.clock.state();
+        let now = self.read_clock();
         let verdict = state.check.decide(now);
+        let current = state.check.to_save(now);
         let is_news = state.is_news(verdict, now.at);
         drop(state);
         if is_news {
             log(verdict, &date_time_text(now.wall));
         }
-        (verdict, now.wall)
+        (verdict, current)
     }
 }
 
@@ -137,8 +149,8 @@ fn log(verdict: Verdict, clock: &str) {
             clock,
             jump_s = lead_ms / 1000,
             resumes_in_s = left.as_secs(),
-            "deletion by time is paused, because this node's clock has jumped forward; {REMEDY}. \
-             A restart also ends the pause, so correct the clock first"
+            "deletion by time is paused, because this node's clock has jumped forward, or is \
+             implausibly far after its last run; {REMEDY}"
         ),
     }
 }

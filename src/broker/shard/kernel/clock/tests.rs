@@ -5,11 +5,17 @@ use std::time::Duration;
 use ringlog_base::types::{ClockReading, Monotonic};
 use ringlog_control::quorum::VoterClocks;
 
-use super::rules::{ClockCheck, ClockSettings, Verdict};
+use super::file::{decode, encode};
+use super::rules::{ClockCheck, ClockSettings, SavedClock, SavedPause, Verdict};
 
 const HOUR_MS: i64 = 3_600_000;
-const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
+const DAY_MS: i64 = 24 * HOUR_MS;
+const YEAR_MS: i64 = 365 * DAY_MS;
 const PAUSE: Duration = Duration::from_hours(24);
+const SETTINGS: ClockSettings = ClockSettings {
+    is_enabled: true,
+    jump_pause: PAUSE,
+};
 
 const RIGHT: Option<i64> = Some(0);
 const WRONG: Option<i64> = Some(YEAR_MS);
@@ -25,10 +31,8 @@ fn reading(hours: u32, error_ms: i64) -> ClockReading {
 
 /// `others` has the errors of the other voters' clocks.
 fn check(is_voter: bool, others: &[Option<i64>]) -> ClockCheck {
-    let mut check = ClockCheck::new(ClockSettings {
-        is_enabled: true,
-        jump_pause: PAUSE,
-    });
+    let mut check = ClockCheck::default();
+    check.settings = Some(SETTINGS);
     let others = others.iter().map(|it| Some(reading(0, (*it)?)));
     check.voters = VoterClocks {
         others: others.collect(),
@@ -128,5 +132,110 @@ fn a_single_node_pauses_after_each_forward_jump() {
         (71, 2 * step_ms, Verdict::Trusted),
     ] {
         assert_eq!(check.decide(reading(hours, error_ms)), expected, "{hours}");
+    }
+}
+
+/// Starts a single node whose clock is `stop_ms` after the saved one. Returns its reading too.
+fn restart(saved: SavedClock, stop_ms: i64) -> (ClockCheck, ClockReading) {
+    let now = ClockReading {
+        wall: saved.wall + stop_ms,
+        at: Monotonic(0),
+    };
+    let mut check = ClockCheck::default();
+    check.voters.is_complete = true;
+    check.restore(saved, now);
+    assert_eq!(check.decide(now), Verdict::Unchecked);
+    check.settings = Some(SETTINGS);
+    (check, now)
+}
+
+fn saved_after(check: &mut ClockCheck, readings: &[ClockReading]) -> SavedClock {
+    for now in readings {
+        check.decide(*now);
+    }
+    check.to_save(*readings.last().unwrap())
+}
+
+#[test]
+fn only_an_implausibly_long_stop_starts_a_pause() {
+    let saved = saved_after(&mut check(false, &[]), &[reading(0, 0)]);
+    for (stop_ms, expected) in [
+        (-YEAR_MS, Verdict::Trusted),
+        (0, Verdict::Trusted),
+        (3 * DAY_MS, Verdict::Trusted),
+        (5 * DAY_MS, Verdict::Trusted),
+        (6 * DAY_MS, jumped(DAY_MS, 24)),
+    ] {
+        let (mut check, now) = restart(saved, stop_ms);
+        assert_eq!(check.decide(now), expected, "{stop_ms}");
+    }
+    // The stop has really lasted for a weekend.
+    let (mut check, now) = restart(saved, YEAR_MS);
+    assert_ne!(check.decide(now), Verdict::Trusted);
+    assert_eq!(check.decide(reading(1, 3 * DAY_MS)), Verdict::Trusted);
+}
+
+#[test]
+fn a_restart_continues_a_pause_unless_the_clock_was_corrected() {
+    let readings = [reading(0, 0), reading(1, YEAR_MS), reading(11, YEAR_MS)];
+    let saved = saved_after(&mut check(false, &[]), &readings);
+    for (stop_ms, expected) in [
+        (0, jumped(YEAR_MS, 14)),
+        (3 * DAY_MS, jumped(YEAR_MS, 14)),
+        (6 * DAY_MS, jumped(YEAR_MS + DAY_MS, 24)),
+        (-DAY_MS, jumped(YEAR_MS - DAY_MS, 14)),
+        (HOUR_MS - YEAR_MS, Verdict::Trusted),
+    ] {
+        let (mut check, now) = restart(saved, stop_ms);
+        assert_eq!(check.decide(now), expected, "{stop_ms}");
+    }
+    let (mut check, now) = restart(saved, 3 * DAY_MS);
+    let corrected = ClockReading {
+        wall: now.wall - YEAR_MS,
+        ..now
+    };
+    assert_eq!(saved_after(&mut check, &[now, corrected]).pause, None);
+}
+
+#[test]
+fn a_long_stop_starts_no_pause_if_the_voters_confirm_the_clock() {
+    let (mut check, now) = restart(SavedClock::UNKNOWN, YEAR_MS);
+    check.voters = VoterClocks {
+        others: vec![None, None],
+        is_voter: true,
+        is_complete: false,
+    };
+    assert_eq!(check.decide(now), Verdict::Unchecked);
+    check.voters.others[0] = Some(now);
+    assert_eq!(check.decide(now), Verdict::Trusted);
+}
+
+#[test]
+fn a_node_that_was_ahead_of_the_voters_pauses_after_a_restart_without_them() {
+    let readings = [reading(0, YEAR_MS), reading(500, YEAR_MS)];
+    let saved = saved_after(&mut check(true, &[RIGHT, RIGHT]), &readings);
+    let (mut check, now) = restart(saved, 0);
+    assert_eq!(check.decide(now), jumped(YEAR_MS, 24));
+}
+
+#[test]
+fn the_file_is_stable_and_any_change_is_detected() {
+    let pause = SavedPause {
+        lead_ms: 8 * DAY_MS,
+        elapsed: Duration::from_secs(90),
+    };
+    for (pause, text) in [
+        (None, "1767225600000\n2516647b\n"),
+        (Some(pause), "1767225600000 691200000 90000\n74d94cae\n"),
+    ] {
+        let wall = 1_767_225_600_000;
+        let saved = SavedClock { wall, pause };
+        assert_eq!((&*encode(saved), decode(text)), (text, Some(saved)));
+        for position in 0..text.len() {
+            let mut changed = text.as_bytes().to_vec();
+            changed[position] ^= 1;
+            assert_eq!(decode(&String::from_utf8_lossy(&changed)), None);
+            assert_eq!(decode(&text[..position]), None);
+        }
     }
 }
