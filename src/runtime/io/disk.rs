@@ -25,7 +25,7 @@ use ringlog_base::types::Monotonic;
 use super::buffer::{BufferFiller, BufferSide};
 use super::reactor::Side;
 use super::shared_semaphore::SharedSemaphore;
-use super::{Reactor, Semaphore, Task, WriteBuffer, sim, uring};
+use super::{AbsentMount, Reactor, Semaphore, Task, WriteBuffer, sim, uring};
 pub use cached::{CachedFile, FileSlice, FileStamp};
 pub use caveats::{Caveat, FileSystemSetup};
 pub use detached::{DetachedCachedFile, DetachedFile};
@@ -421,6 +421,15 @@ impl Disk {
                 disk: handle.serial_number(),
                 ..Origin::default()
             },
+        }
+    }
+
+    /// Fails if `path` is at or below a mount point that the system lists but has not mounted.
+    #[doc(hidden)]
+    pub async fn check_mounted(&self, path: &Path) -> std::result::Result<(), AbsentMount> {
+        match &self.reactor.side {
+            Side::Uring(handle) => handle.check_mounted(path).await,
+            Side::Sim(_) => Ok(()),
         }
     }
 

@@ -68,6 +68,8 @@ pub use tls::{TlsRole, explain_tls_error};
 #[cfg(feature = "broker")]
 pub use uring::CpuProfile;
 pub use uring::physical_cores_first;
+#[doc(hidden)]
+pub use uring::{AbsentMount, check_mounted};
 pub use uring::{BOOT_ID_PATH, UNKNOWN_BOOT_ID, boot_id, check_pinning, is_gvisor};
 pub use uring::{DeviceCounters, DriverOptions, check_io_uring, open_file_limit};
 pub use uring::{HostTick, locked_memory_wanted, memory_limit, uses_huge_pages_of};

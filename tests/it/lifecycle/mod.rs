@@ -7,3 +7,4 @@ pub(crate) mod restricted_hosts;
 pub(crate) mod service;
 pub(crate) mod startup;
 pub(crate) mod stop;
+pub(crate) mod unmounted;

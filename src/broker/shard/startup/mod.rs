@@ -15,3 +15,4 @@ pub(super) mod prepare;
 mod room;
 pub(super) mod survey;
 mod takeover;
+mod unmounted;

@@ -15,8 +15,8 @@ use ringlog_storage::log::{LogDirectory, is_foreign_entry};
 use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};
 pub(in crate::shard) use super::membership::raise_to_cluster_format;
 use super::membership::{self, Membership};
-use super::room;
 use super::takeover::{self, TakeOverError};
+use super::{room, unmounted};
 use crate::shard::kernel::directories::{METADATA_DIRECTORY, PreparedDirectory};
 use crate::shard::kernel::error::ShardError;
 
@@ -121,6 +121,7 @@ pub(in crate::shard) async fn claim(
     let disk = reactor.disk();
     membership::check_bootstrap_server(reactor, config, purpose).await?;
     membership::check_before_claim(&disk, config, purpose).await?;
+    unmounted::check(&disk, config, purpose).await?;
     let mut directories = examine_all(&disk, config).await?;
     check_names(&directories)?;
     let identities = take_all(reactor, config, purpose, &mut directories, locks).await?;

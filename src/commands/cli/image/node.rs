@@ -10,8 +10,9 @@ use std::fs;
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
+use ringlog_runtime::io::check_mounted;
 use ringlog_settings::config::{BrokerConfig, Source};
 use ringlog_storage::log::is_foreign_entry;
 
@@ -60,6 +61,12 @@ pub(super) fn run(args: &NodeArgs) -> Result<()> {
 fn format_and_start(args: &ConfigArgs, config: &BrokerConfig) -> Result<()> {
     // A single node formats itself at startup.
     if config.cluster().names_other_nodes && config.log_dirs.iter().all(|it| is_empty(it)) {
+        for path in &config.log_dirs {
+            if let Err(absent) = check_mounted(path) {
+                let path = path.display();
+                bail!("log directory {path}: is not formatted, and {absent}; mount it");
+            }
+        }
         let mut args = args.clone();
         if config.cluster_id.is_none() {
             logging::warn!(

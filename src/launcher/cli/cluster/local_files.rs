@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use ringlog_base::types::NodeId;
+use ringlog_runtime::io::check_mounted;
 use ringlog_settings::config::{Settings, properties};
 
 use super::local_security::{CLIENT_PROPERTIES_FILE, CREDENTIALS_FILE, Security};
@@ -189,6 +190,10 @@ impl LocalOptions {
     }
 
     fn create(&self) -> Result<Vec<NodeId>> {
+        if let Err(absent) = check_mounted(&self.directory) {
+            let directory = self.directory.display();
+            bail!("{directory} has no cluster, and {absent}; mount it, or change --dir");
+        }
         let count = self.node_count.unwrap_or(NODE_COUNT_DEFAULT);
         let ids = match self.node_ids.is_empty() {
             true => (1..=NodeId::from(count)).collect(),

@@ -105,6 +105,9 @@ impl DirectoryStore {
     /// Returns false if the root has yet to be created, and an error if it has disappeared.
     fn has_root(&self) -> Result<bool, StoreError> {
         let has_seen_root = self.has_seen_root.load(SeqCst);
+        if !has_seen_root {
+            self.check_mounted()?;
+        }
         match fs::metadata(&self.root) {
             Ok(metadata) if metadata.is_dir() => {
                 self.has_seen_root.store(true, SeqCst);
@@ -114,6 +117,17 @@ impl DirectoryStore {
             Err(error) if error.kind() == ErrorKind::NotFound && !has_seen_root => Ok(false),
             _ => Err(self.missing_root()),
         }
+    }
+
+    /// Rejects an empty or missing root below an absent mount, which would later hide the objects.
+    fn check_mounted(&self) -> Result<(), StoreError> {
+        if fs::read_dir(&self.root).is_ok_and(|mut entries| entries.next().is_some()) {
+            return Ok(());
+        }
+        crate::io::check_mounted(&self.root).map_err(|absent| {
+            let cause = format!("{absent}; mount it, or correct the store's URL");
+            StoreError::new(StoreErrorKind::Unavailable, cause)
+        })
     }
 
     fn missing_root(&self) -> StoreError {

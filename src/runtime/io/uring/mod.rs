@@ -22,6 +22,7 @@
 //! | `cgroups`, `memory_limit` | the process's cgroups; RAM and their memory limit |
 //! | `directory`, `facts` | names, small files, locks, disk properties |
 //! | `file_system` | how a file system is formatted and mounted |
+//! | `mounts` | mount points that are listed but not mounted |
 //! | `origin` | the identity of a directory's disk and machine |
 //! | `polling` | whether to poll before a sleep |
 //! | `topology` | physical cores and NUMA nodes |
@@ -73,6 +74,7 @@ mod mapped;
 mod memory;
 mod memory_limit;
 mod mesh;
+mod mounts;
 mod origin;
 mod page_cache;
 mod plain_executor;
@@ -123,6 +125,7 @@ pub use memory::DmaMemory;
 pub use memory::uses_huge_pages_of;
 pub use memory_limit::memory_limit;
 pub use mesh::{UringMesh, UringMeshBuilder};
+pub use mounts::{AbsentMount, check_mounted};
 pub(super) use page_cache::DetachedCachedFile;
 pub(crate) use page_cache::{UringCachedFile, UringSlice};
 pub use preflight::{PreflightError, available_cpus, preflight, preflight_client};

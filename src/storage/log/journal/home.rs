@@ -233,11 +233,17 @@ impl LogDirectory {
     pub(super) async fn settle_journals(&self) -> Result<(), LogError> {
         let journals = self.journals();
         let folder = || journals.with(self.path(), |it| it.folder.clone());
-        if journals.parent.is_some() && folder().is_none() {
+        if let Some(parent) = &journals.parent
+            && folder().is_none()
+        {
             if journals.has_old_files(self.path()) {
                 logging::warn!(directory = %self.path().display(),
                     "the broker was not shut down cleanly, so the journals stay in the log \
                      directory; shard.journal.dir applies after the next clean shutdown");
+            } else if let Err(absent) = self.disk().check_mounted(parent).await {
+                logging::warn!(directory = %self.path().display(),
+                    "{absent}, so the journals stay in the log directory; mount it and restart \
+                     the broker to use shard.journal.dir");
             } else {
                 self.create_folder().await?;
             }
