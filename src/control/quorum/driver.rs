@@ -1,4 +1,4 @@
-//! The tasks that drive the replica: one applies and sends, one writes, and one ticks.
+//! The tasks that drive the replica: one applies and sends, and one ticks.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,7 +9,6 @@ use ringlog_base::types::Monotonic;
 
 use super::codec;
 use super::error::{EntryError, NodeError};
-use super::file::QuorumFile;
 use super::interface::{Application, QuorumError};
 use super::membership::{Membership, node_id_of};
 use super::node::{Node, Status};
@@ -190,24 +189,6 @@ impl Node {
         Ok(())
     }
 
-    /// Writes the quorum file. Changes that accumulate during a flush share the next one.
-    pub(super) async fn run_writer(self: Rc<Self>) {
-        let disk = self.reactor.disk().on_devices(self.options.devices.clone());
-        let mut file = QuorumFile::new(disk, &self.options.path);
-        loop {
-            let next = self.replica.borrow_mut().next_frame(&self.options);
-            let Some((frame, write)) = next else {
-                self.write_wanted.notified().await;
-                continue;
-            };
-            if let Err(reason) = file.write(frame, self.reactor.random()).await {
-                return self.fail(reason);
-            }
-            self.drive(|replica| replica.writes.done = write);
-            self.written.notify_all();
-        }
-    }
-
     pub(super) async fn run_ticks(self: Rc<Self>) {
         let interval = self.election_timeout() / ELECTION_TICKS as u32;
         let mut delay = WriteDelay::default();
@@ -250,7 +231,7 @@ impl Node {
     /// Handles a Raft message from `peer`.
     pub(super) fn receive_raft(&self, peer: &Hello, mut message: Message) {
         let replica = self.replica.borrow();
-        if !replica.keeps_log || message.to != replica.id() {
+        if !replica.keeps_log || message.to != replica.id() || replica.writes.drops(&message) {
             return;
         }
         let (kind, from) = (message.get_msg_type(), message.from);

@@ -67,6 +67,9 @@ pub enum FileError {
     Read { path: PathBuf, error: io::Error },
     #[error("cannot write the quorum file {path}: {error}")]
     Write { path: PathBuf, error: io::Error },
+    /// The file is still valid, and no flush has failed.
+    #[error("cannot write the quorum file {path}: {error}")]
+    NoSpace { path: PathBuf, error: io::Error },
     #[error("{path} does not exist; only a voter of a cluster has the metadata")]
     Missing { path: PathBuf },
     #[error(

@@ -4,12 +4,12 @@
 //! multiple of [`WRITE_UNIT`] and is flushed before the next one is written. Only the last frame
 //! can therefore be torn, and no write touches acknowledged data.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut, Bytes};
 use ringlog_base::types::{DirectoryId, NodeId};
-use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT, is_out_of_space};
 use serde::{Deserialize, Serialize};
 
 use super::codec::{self, directory_text};
@@ -29,6 +29,13 @@ const FILE_SIZE_MAX: usize = 16 << 30;
 
 /// The largest single write.
 const WRITE_SIZE_MAX: usize = 1 << 20;
+
+/// The blocks that are allocated after the file's end, enough for hundreds of changes. They let a
+/// voter store the deletion of a topic after another program has filled its disk.
+const RESERVED_SIZE_MAX: u64 = 4 << 20;
+
+/// Those blocks take at most this fraction of the free space.
+const RESERVED_SPACE_DIVISOR: u64 = 4;
 
 /// The node that wrote the file.
 #[derive(Serialize, Deserialize)]
@@ -239,13 +246,16 @@ fn parse_first(payload: &mut Bytes) -> Option<(Owner, Store)> {
     Some((owner, store))
 }
 
-/// Writes frames, one at a time. It must not be used after an error.
+/// Writes frames, one at a time. It must not be used after any error but [`FileError::NoSpace`].
 pub(super) struct QuorumFile {
     disk: Disk,
     path: PathBuf,
     file: Option<File>,
     salt: u64,
+    /// The end of the last durable frame.
     size: u64,
+    /// The position up to which blocks were requested.
+    reserved_end: u64,
 }
 
 impl QuorumFile {
@@ -256,51 +266,97 @@ impl QuorumFile {
             file: None,
             salt: 0,
             size: 0,
+            reserved_end: 0,
         }
     }
 
     /// Makes a frame durable. A first frame replaces the file and takes `random` as its salt.
     pub(super) async fn write(&mut self, frame: Frame, random: u64) -> Result<(), FileError> {
-        let result = match frame.is_first {
-            true => self.replace(frame, random).await,
-            false => self.append(frame).await,
-        };
-        result.map_err(|error| FileError::Write {
-            path: self.path.clone(),
-            error,
-        })
+        if frame.is_first {
+            self.replace(frame, random).await
+        } else {
+            self.append(frame).await
+        }
     }
 
-    async fn replace(&mut self, frame: Frame, salt: u64) -> std::io::Result<()> {
-        if self.file.take().is_none()
+    /// Allocates blocks for the next frames, once half of the earlier ones are used.
+    pub(super) async fn reserve_ahead(&mut self) {
+        if self.reserved_end >= self.size + RESERVED_SIZE_MAX / 2 {
+            return;
+        }
+        if let Err(error) = self.reserve().await {
+            // The warning about the log directory's reserve file has the same cause.
+            logging::debug!(%error, "cannot allocate space for the quorum file");
+        }
+    }
+
+    async fn reserve(&mut self) -> io::Result<()> {
+        let directory = self.path.parent().unwrap_or(&self.path);
+        let free_size = self.disk.space(directory).await?.free_bytes;
+        let end = self.size + (free_size / RESERVED_SPACE_DIVISOR).min(RESERVED_SIZE_MAX);
+        if end <= self.reserved_end {
+            return Ok(());
+        }
+        self.reserved_end = end;
+        self.disk.reserve(&self.path, end).await
+    }
+
+    async fn replace(&mut self, frame: Frame, salt: u64) -> Result<(), FileError> {
+        if self.file.is_none()
             && let Some(directory) = self.path.parent()
         {
-            self.disk.create_dir_all(directory).await?;
+            let created = self.disk.create_dir_all(directory).await;
+            created.map_err(|error| self.write_error(error))?;
             if let Some(parent) = directory.parent() {
-                self.disk.sync_dir(parent).await?;
+                let synced = self.disk.sync_dir(parent).await;
+                synced.map_err(|error| self.fatal_error(error))?;
             }
         }
         let bytes = frame.seal(salt, 0);
-        (self.salt, self.size) = (salt, bytes.len() as u64);
-        self.disk.write_file(&self.path, bytes).await?;
+        let size = bytes.len() as u64;
+        let written = self.disk.write_file(&self.path, bytes).await;
+        written.map_err(|error| self.write_error(error))?;
         let options = OpenOptions {
             write: true,
             ..OpenOptions::default()
         };
-        self.file = Some(self.disk.open(&self.path, options).await?);
+        let opened = self.disk.open(&self.path, options).await;
+        self.file = Some(opened.map_err(|error| self.fatal_error(error))?);
+        self.salt = salt;
+        self.size = size;
+        self.reserved_end = size;
         Ok(())
     }
 
-    async fn append(&mut self, frame: Frame) -> std::io::Result<()> {
+    /// The next frame overwrites one that found no space. What remains of that is a torn write.
+    async fn append(&mut self, frame: Frame) -> Result<(), FileError> {
         let file = self.file.as_ref().expect("a first frame precedes updates");
-        for piece in frame.seal(self.salt, self.size).chunks(WRITE_SIZE_MAX) {
-            let mut buffer = self.disk.unfilled_buffer(piece.len());
-            buffer.extend(piece);
-            file.write_at(buffer.finish(), self.size, IoClass::Commit)
-                .await?;
-            self.size += piece.len() as u64;
+        let mut position = self.size;
+        for chunk in frame.seal(self.salt, position).chunks(WRITE_SIZE_MAX) {
+            let mut buffer = self.disk.unfilled_buffer(chunk.len());
+            buffer.extend(chunk);
+            let written = file.write_at(buffer.finish(), position, IoClass::Commit);
+            written.await.map_err(|error| self.write_error(error))?;
+            position += chunk.len() as u64;
         }
-        file.sync_data().await
+        let synced = file.sync_data().await;
+        synced.map_err(|error| self.fatal_error(error))?;
+        self.size = position;
+        Ok(())
+    }
+
+    /// Wraps the error of an operation that may be repeated if it only lacked space.
+    fn write_error(&self, error: io::Error) -> FileError {
+        if is_out_of_space(&error) {
+            let path = self.path.clone();
+            return FileError::NoSpace { path, error };
+        }
+        self.fatal_error(error)
+    }
+
+    fn fatal_error(&self, error: io::Error) -> FileError {
+        let path = self.path.clone();
+        FileError::Write { path, error }
     }
 }
 

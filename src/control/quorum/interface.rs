@@ -114,6 +114,11 @@ pub trait Application {
     /// Receives new readings, after [`Quorum::watch_clocks`](super::Quorum::watch_clocks).
     fn voter_clocks_read(&self, _clocks: VoterClocks) {}
 
+    /// Frees what space it can, because the quorum file's disk is full.
+    fn make_space(self: Rc<Self>) -> Pin<Box<dyn Future<Output = ()>>> {
+        Box::pin(async {})
+    }
+
     /// Reports that the quorum has stopped on this node, and that the node must stop too.
     fn failed(&self, reason: String);
 }

@@ -10,7 +10,7 @@
 //! | `error`, `link_error` | Failures of the node, and of one connection |
 //! | `node` | State shared by the tasks of one node |
 //! | `replica`, `store` | The Raft state machine and its log in memory |
-//! | `driver` | Tasks that tick, write and apply |
+//! | `driver`, `writer` | Tasks that tick, apply and write |
 //! | `file`, `codec` | The quorum file; the encoding of entries, snapshots and Raft messages |
 //! | `membership` | The replicated voter set and the quorum identity |
 //! | `wire`, `connection`, `links` | Messages, framing, and connections to and from peers |
@@ -48,6 +48,7 @@ mod store;
 mod tests;
 mod voters;
 mod wire;
+mod writer;
 
 pub use authentication::{QuorumSecurity, Refusal};
 pub use error::ApplicationError;

@@ -78,12 +78,48 @@ pub(super) struct Writes {
     /// Counts the changes that must be durable before dependent messages are sent.
     pub(super) wanted: u64,
     pub(super) done: u64,
-    /// Whether the file holds the current snapshot, so that frames can be appended.
+    /// Whether the log in memory continues the file's, so that frames can be appended.
     is_appendable: bool,
+    /// Whether there is a newer snapshot, with which the file would be shorter.
+    is_trimmed: bool,
+    /// Whether the last write found no space.
+    is_rejected: bool,
     /// Whether a write is due that no message waits for.
     is_due: bool,
     first_changed_index: Option<u64>,
     commit_index: u64,
+}
+
+/// A write in progress.
+pub(super) struct Write {
+    /// The value of [`Writes::done`] after it is durable.
+    number: u64,
+    was_appendable: bool,
+    first_changed_index: Option<u64>,
+}
+
+impl Writes {
+    pub(super) fn complete(&mut self, write: &Write) {
+        self.done = write.number;
+        self.is_rejected = false;
+    }
+
+    /// Makes the next frame include the changes of a write that found no space. A shorter file
+    /// needs space too, so it has to wait for the next snapshot.
+    pub(super) fn reject(&mut self, write: &Write) {
+        let indexes = [self.first_changed_index, write.first_changed_index];
+        self.first_changed_index = indexes.into_iter().flatten().min();
+        self.is_appendable &= write.was_appendable;
+        self.is_due = true;
+        self.is_rejected = true;
+    }
+
+    /// Returns whether to drop a message, so that entries and their responses do not pile up in
+    /// memory while the disk is full. The leader sends them again.
+    pub(super) fn drops(&self, message: &Message) -> bool {
+        let kind = message.get_msg_type();
+        self.is_rejected && matches!(kind, MessageType::MsgAppend | MessageType::MsgSnapshot)
+    }
 }
 
 pub(super) struct Replica {
@@ -382,7 +418,7 @@ impl Replica {
         let position = (log.applied, term);
         let snapshot = codec::build_snapshot(position, &self.membership, state, self.id());
         self.raw.mut_store().trim(snapshot, kept_weight);
-        self.writes.is_appendable = false;
+        self.writes.is_trimmed = true;
         self.writes.is_due = self.keeps_log;
     }
 
@@ -403,21 +439,27 @@ impl Replica {
         self.writes.is_due || self.writes.wanted > self.writes.done
     }
 
-    /// The next frame to write, and the value of `writes.done` after it is durable.
-    pub(super) fn next_frame(&mut self, options: &QuorumOptions) -> Option<(Frame, u64)> {
+    /// Returns the next frame to write. The previous one must be completed or rejected.
+    pub(super) fn next_frame(&mut self, options: &QuorumOptions) -> Option<(Frame, Write)> {
         if !self.wants_write() {
             return None;
         }
         let store = self.raw.store();
-        let index = self.writes.first_changed_index.take();
-        let frame = match self.writes.is_appendable {
-            true => Frame::update(store, index.unwrap_or(store.last() + 1)),
-            false => Frame::first(options, self.id(), store),
+        let write = Write {
+            number: self.writes.wanted,
+            was_appendable: self.writes.is_appendable,
+            first_changed_index: self.writes.first_changed_index.take(),
+        };
+        let frame = if write.was_appendable && !self.writes.is_trimmed {
+            Frame::update(store, write.first_changed_index.unwrap_or(store.last() + 1))
+        } else {
+            Frame::first(options, self.id(), store)
         };
         self.writes.commit_index = store.hard_state.commit;
         self.writes.is_appendable = true;
+        self.writes.is_trimmed = false;
         self.writes.is_due = false;
-        Some((frame, self.writes.wanted))
+        Some((frame, write))
     }
 }
 

@@ -30,7 +30,7 @@ pub use cached::{CachedFile, FileSlice, FileStamp};
 pub use caveats::{Caveat, FileSystemSetup};
 pub use detached::{DetachedCachedFile, DetachedFile};
 pub use mapped::MappedFile;
-pub use syncs::{DeviceSyncs, Devices, may_be_of_flush};
+pub use syncs::{DeviceSyncs, Devices, is_out_of_space, may_be_of_flush};
 pub use transfers::{OPERATION_SIZE_MAX, Transfers};
 
 /// The unit of a write: its position and size are multiples of it. Never less than the device's
@@ -385,6 +385,13 @@ impl Disk {
     pub fn allocate(&self, path: &Path, size: u64) -> Task<Result<()>> {
         let (disk, path) = (self.clone(), path.to_owned());
         self.change(async move { on_disk!(disk, handle => handle.allocate(&path, size).await) })
+    }
+
+    /// Allocates blocks for the first `size` bytes of a file, so that writes there cannot find the
+    /// disk full. The file keeps its size and contents.
+    #[doc(hidden)]
+    pub async fn reserve(&self, path: &Path, size: u64) -> Result<()> {
+        on_disk!(self, handle => handle.reserve(path, size).await)
     }
 
     /// Takes the lock file of a directory for as long as the guard lives; `WouldBlock` when another

@@ -44,7 +44,8 @@ pub use buffer::{BufferFiller, WriteBuffer};
 pub use cpu_share::{CpuShare, Priority, timed};
 pub use disk::{
     CachedFile, Caveat, DetachedCachedFile, DetachedFile, DeviceSyncs, Devices, FileSlice,
-    FileStamp, FileSystemSetup, MappedFile, OPERATION_SIZE_MAX, Origin, Transfers, may_be_of_flush,
+    FileStamp, FileSystemSetup, MappedFile, OPERATION_SIZE_MAX, Origin, Transfers, is_out_of_space,
+    may_be_of_flush,
 };
 pub use disk::{
     DeviceFlush, DirEntry, Disk, DiskFacts, DiskSpace, File, FileLock, FileSystem, IoClass,

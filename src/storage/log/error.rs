@@ -4,7 +4,6 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use nix::libc;
 use ringlog_base::types::{KafkaErrorCode, Offset};
 
 /// Why a log operation failed. Cheap to clone: a failed directory gives the same error to all of
@@ -158,11 +157,4 @@ impl LogError {
 /// Returns whether an operation that includes flushes may have failed in one of them.
 pub fn may_be_of_flush(error: &std::io::Error) -> bool {
     ringlog_runtime::io::may_be_of_flush(error)
-}
-
-/// Returns whether the system rejected an operation for lack of space. An error from one of the
-/// syncs in [`Disk::write_file`](ringlog_runtime::io::Disk::write_file) has no system code and is
-/// excluded.
-pub(super) fn is_out_of_space(error: &std::io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
 }

@@ -146,6 +146,14 @@ impl Application for Loader {
         }
     }
 
+    fn make_space(self: Rc<Self>) -> Pin<Box<dyn Future<Output = ()>>> {
+        Box::pin(async move {
+            if let Some(core) = self.core.upgrade() {
+                core.metadata_directory().make_space().await;
+            }
+        })
+    }
+
     fn failed(&self, reason: String) {
         if let Some(core) = self.core.upgrade() {
             core.fail(ShardError::cluster(reason));

@@ -42,7 +42,7 @@ pub(super) struct Recorder {
     pub(super) entries: RefCell<Vec<(u64, Bytes)>>,
     checksum: Cell<u32>,
     pub(super) restored_index: Cell<Option<u64>>,
-    failure: RefCell<Option<String>>,
+    pub(super) failure: RefCell<Option<String>>,
     handle: RefCell<Option<(Reactor, Quorum)>>,
 }
 

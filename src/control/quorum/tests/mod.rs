@@ -4,6 +4,7 @@ mod chaos;
 mod cluster;
 mod failover;
 mod formation;
+mod full_disk;
 mod names;
 mod protocol;
 mod storage;

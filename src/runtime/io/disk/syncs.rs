@@ -166,6 +166,14 @@ impl Disk {
     }
 }
 
+/// Returns whether the system rejected an operation for lack of space. An error from one of the
+/// syncs in [`Disk::write_file`] has no system code and is excluded.
+#[doc(hidden)]
+pub fn is_out_of_space(error: &Error) -> bool {
+    use nix::libc;
+    matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
+}
+
 /// Returns whether an operation that includes flushes may have failed in one of them. Devices
 /// report other codes than EIO too (ENODATA, EREMOTEIO, ETIMEDOUT: `blk_errors` in Linux's
 /// `block/blk-core.c`), so only errors about names, space, permissions and limits are ruled out.

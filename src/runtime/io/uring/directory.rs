@@ -122,16 +122,14 @@ impl Handle {
 
     pub(in crate::io) async fn allocate(&self, path: &Path, size: u64) -> Result<()> {
         let path = path.to_owned();
-        self.blocking(move || {
-            let file = File::create(path)?;
-            if size > 0 {
-                // The size stays 0, so copies and backups do not include the blocks.
-                let size = i64::try_from(size).map_err(Error::other)?;
-                fallocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, size)?;
-            }
-            Ok(())
-        })
-        .await
+        self.blocking(move || allocate(&File::create(path)?, size))
+            .await
+    }
+
+    pub(in crate::io) async fn reserve(&self, path: &Path, size: u64) -> Result<()> {
+        let path = path.to_owned();
+        self.blocking(move || allocate(&File::options().write(true).open(path)?, size))
+            .await
     }
 
     pub(in crate::io) async fn lock_file(&self, path: &Path) -> Result<UringFileLock> {
@@ -159,6 +157,15 @@ impl Handle {
         })
         .await
     }
+}
+
+/// Leaves the file's size unchanged, so copies and backups do not include the blocks.
+fn allocate(file: &File, size: u64) -> Result<()> {
+    if size > 0 {
+        let size = i64::try_from(size).map_err(Error::other)?;
+        fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, size)?;
+    }
+    Ok(())
 }
 
 /// Also takes an fcntl lock, because Kafka's `FileLock.java` ignores flock. Like a flock, it

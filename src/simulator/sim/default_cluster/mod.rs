@@ -7,6 +7,7 @@ mod clocks;
 mod connection_limits;
 mod connections;
 mod folding;
+mod full_disks;
 mod interrupted_changes;
 mod isr_log;
 mod journal_disk;

@@ -5,10 +5,9 @@ use std::path::Path;
 
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
-use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT, is_out_of_space};
 
 use super::entries::{BLOCK_LENGTH, Entry, SegmentIndex, decode_entries};
-use crate::log::error::is_out_of_space;
 use crate::log::segment::{extension, segment_path};
 use crate::log::segment_files::remove_files;
 use crate::log::{LogDirectory, LogError};

@@ -14,11 +14,10 @@ use bytes::Bytes;
 use ringlog_base::metrics::Distribution;
 use ringlog_base::types::Monotonic;
 use ringlog_formats::log_state::journal::{FRAME_HEADER_SIZE, Ring, frame_header, frame_size};
-use ringlog_runtime::io::{IoClass, Notify, WriteBuffer};
+use ringlog_runtime::io::{IoClass, Notify, WriteBuffer, is_out_of_space};
 
 use super::backlog::BrokenJournal;
 use super::rings::Journal;
-use crate::log::error::is_out_of_space;
 use crate::log::log::LogInner;
 use crate::log::schedule::{Run, Safety};
 use crate::log::segment::{WRITE_SIZE_MAX, align_down, align_up};

@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
-use ringlog_runtime::io::{Disk, File, IoClass, WRITE_UNIT};
+use ringlog_runtime::io::{Disk, File, IoClass, WRITE_UNIT, is_out_of_space};
 
 use crate::log::LogError;
-use crate::log::error::is_out_of_space;
 use crate::log::segment::{align_down, align_up};
 
 /// Durably truncates a file at `position`. It first writes zeros up to `end`, the end of any

@@ -11,7 +11,8 @@ use std::io::{Error, Result};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::log::error::is_out_of_space;
+use ringlog_runtime::io::is_out_of_space;
+
 use crate::log::log::LogInner;
 use crate::log::{LogDirectory, LogError};
 
@@ -57,10 +58,7 @@ impl SpaceWait<'_> {
         } else {
             budget.add_waiter();
         }
-        budget.mark_full();
-        if !directory.is_stopped() {
-            directory.release_reserve_file().await;
-        }
+        directory.make_space().await;
         !directory.is_stopped()
     }
 
@@ -107,6 +105,15 @@ impl Drop for SpaceWait<'_> {
 }
 
 impl LogDirectory {
+    /// Rejects produce requests and frees the reserve file, after an operation found no space.
+    #[doc(hidden)]
+    pub async fn make_space(&self) {
+        self.space_budget().mark_full();
+        if !self.is_stopped() {
+            self.release_reserve_file().await;
+        }
+    }
+
     /// Starts an operation that waits briefly for free space.
     #[doc(hidden)]
     pub fn space_wait(&self) -> SpaceWait<'_> {

@@ -11,10 +11,9 @@
 use std::io::ErrorKind;
 use std::rc::Rc;
 
-use ringlog_runtime::io::File;
+use ringlog_runtime::io::{File, is_out_of_space};
 
 use crate::log::LogError;
-use crate::log::error::is_out_of_space;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, align_up};
 use crate::log::segment_state::Preparation;

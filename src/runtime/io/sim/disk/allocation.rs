@@ -49,4 +49,19 @@ impl DiskState {
         self.used_unit_count += count;
         Ok(())
     }
+
+    /// Lets a file grow to `size` bytes without taking more of the disk's capacity.
+    pub(super) fn reserve(&mut self, path: &Path, size: u64) -> Result<()> {
+        let unit = WRITE_UNIT as u64;
+        let id = self.names.find_file(path)?;
+        let count = size.div_ceil(unit);
+        let new_count = count.saturating_sub(self.inodes[&id].unit_count());
+        if self.used_size(path) + new_count * unit > self.capacity_size {
+            return Err(Error::from_raw_os_error(libc::ENOSPC));
+        }
+        let inode = self.inodes.get_mut(&id).expect("named files are kept");
+        inode.reserved_unit_count = inode.reserved_unit_count.max(count);
+        self.used_unit_count += new_count;
+        Ok(())
+    }
 }

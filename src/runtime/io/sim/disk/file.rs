@@ -191,6 +191,11 @@ impl Handle {
         world.machine(self.machine()).disk.allocate(path, size)
     }
 
+    pub(in crate::io) async fn reserve(&self, path: &Path, size: u64) -> Result<()> {
+        let mut world = self.world().lock();
+        world.machine(self.machine()).disk.reserve(path, size)
+    }
+
     pub(in crate::io) async fn lock_file(&self, path: &Path) -> Result<SimFileLock> {
         let options = OpenOptions {
             write: true,

@@ -182,6 +182,8 @@ pub(super) struct Inode {
     pub(super) open_count: u32,
     /// Units that are allocated to the file and hold no contents.
     pub(super) allocated_unit_count: u64,
+    /// The contents take no new blocks until they have this many units.
+    pub(super) reserved_unit_count: u64,
 }
 
 impl Inode {
@@ -218,12 +220,13 @@ impl Inode {
     }
 
     pub(super) fn unit_count(&self) -> u64 {
-        self.units.count() + self.allocated_unit_count
+        self.units.count().max(self.reserved_unit_count) + self.allocated_unit_count
     }
 
     /// How many of these units would take new blocks.
     pub(super) fn missing_unit_count(&self, units: Range<u64>) -> u64 {
-        units.end - units.start - self.units.count_in(units)
+        let unused_count = self.reserved_unit_count.saturating_sub(self.units.count());
+        (units.end - units.start - self.units.count_in(units)).saturating_sub(unused_count)
     }
 
     /// Returns the sync point for a sync submitted now. It does not flush the device if the file
