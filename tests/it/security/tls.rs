@@ -67,7 +67,10 @@ impl Secured {
         let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(certificate(trusted.certificate_pem())).unwrap();
-        let builder = ClientConfig::builder().with_root_certificates(roots);
+        let provider = rustls::crypto::aws_lc_rs::default_provider();
+        let builder = ClientConfig::builder_with_provider(provider.into());
+        let builder = builder.with_safe_default_protocol_versions().unwrap();
+        let builder = builder.with_root_certificates(roots);
         let config = match own {
             Some(own) => {
                 let key = PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).unwrap();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_lite::future::{poll_once, zip};
 use rcgen::{CertifiedKey, KeyPair};
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::{TLS12, TLS13};
@@ -28,17 +29,22 @@ fn configs(version: &'static SupportedProtocolVersion, requires_certificate: boo
         rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(own.cert.der().clone()).unwrap();
-    let server = ServerConfig::builder_with_protocol_versions(&[version]);
+    let provider = Arc::new(default_provider());
+    let server = ServerConfig::builder_with_provider(provider.clone());
+    let server = server.with_protocol_versions(&[version]).unwrap();
     let server = match requires_certificate {
         true => {
-            let verifier = WebPkiClientVerifier::builder(Arc::new(roots.clone()));
+            let roots = Arc::new(roots.clone());
+            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
             server.with_client_cert_verifier(verifier.build().unwrap())
         }
         false => server.with_no_client_auth(),
     };
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
     let server = server.with_single_cert(vec![own.cert.der().clone()], key);
-    let client = ClientConfig::builder().with_root_certificates(roots);
+    let client = ClientConfig::builder_with_provider(provider);
+    let client = client.with_safe_default_protocol_versions().unwrap();
+    let client = client.with_root_certificates(roots);
     Configs {
         server: Arc::new(server.unwrap()),
         client: Arc::new(client.with_no_client_auth()),

@@ -1,6 +1,6 @@
 //! The results of a step in a SASL exchange.
 
-use aws_lc_rs::hmac;
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 
 use super::mechanism::Mechanism;
 use crate::security::SecurityError;
@@ -121,7 +121,5 @@ fn shortened(text: &str, length_max: usize) -> String {
 
 /// Compares two secrets in a time that depends only on their lengths.
 pub(super) fn secrets_match(left: &[u8], right: &[u8]) -> bool {
-    // `ring` offers its constant-time comparison only as part of a verification.
-    let key = hmac::Key::new(hmac::HMAC_SHA256, &[]);
-    hmac::verify(&key, left, hmac::sign(&key, right).as_ref()).is_ok()
+    verify_slices_are_equal(left, right).is_ok()
 }

@@ -14,7 +14,7 @@ use x509_parser::public_key::PublicKey;
 
 use super::normalize::{self, Normalized, Position};
 
-/// `ring` verifies no signature of a shorter RSA key.
+/// The provider verifies no signature of a shorter RSA key.
 const RSA_BITS_MIN: usize = 2048;
 
 /// The certificates that a peer has sent.
@@ -95,8 +95,8 @@ impl<'a> Chain<'a> {
     }
 }
 
-/// Reports a bad signature as an unsupported key if `signer` has a short RSA key. `ring` returns
-/// the same error for both.
+/// Reports a bad signature as an unsupported key if `signer` has a short RSA key. The provider
+/// returns the same error for both.
 pub(super) fn blame_short_key(error: Error, signer: &[u8]) -> Error {
     let is_short = |signer: X509Certificate<'_>| {
         let key = signer.public_key().parsed();

@@ -2,12 +2,10 @@
 
 pub(super) const BOOLEAN: u8 = 0x01;
 pub(super) const INTEGER: u8 = 0x02;
-pub(super) const BIT_STRING: u8 = 0x03;
 pub(super) const OCTET_STRING: u8 = 0x04;
 pub(super) const OID: u8 = 0x06;
 pub(super) const SEQUENCE: u8 = 0x30;
 pub(super) const EXPLICIT_0: u8 = 0xa0;
-pub(super) const EXPLICIT_1: u8 = 0xa1;
 pub(super) const EXPLICIT_3: u8 = 0xa3;
 
 /// One element with a single-byte tag.

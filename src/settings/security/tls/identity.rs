@@ -8,15 +8,11 @@ use rustls::sign::{CertifiedKey, SigningKey};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::time::ASN1Time;
 
-use super::der::{self, BIT_STRING, EXPLICIT_1, SEQUENCE};
 use super::sources::{Source, Sources};
 use super::store::{self, Store};
 use super::subject;
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
-
-/// The content of the object identifier `id-ecPublicKey`.
-const EC_PUBLIC_KEY: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 
 /// The maximum number of keys in a key store, and of certificates.
 const ENTRIES_MAX: usize = 256;
@@ -95,64 +91,31 @@ fn pairs_of(
     key: &PrivateKeyDer<'_>,
     certificates: &[X509Certificate<'_>],
 ) -> Vec<(Arc<dyn SigningKey>, usize)> {
-    let loaded = signing_key(key);
-    let pairs = certificates.iter().enumerate().filter_map(|(index, it)| {
-        let public = it.public_key();
-        let completed = || {
-            let key = with_public_key(key, &public.subject_public_key.data)?;
-            any_supported_type(&key).ok()
-        };
-        let key = loaded.clone().or_else(completed)?;
-        let is_pair = key.public_key()?.as_ref() == public.raw;
-        is_pair.then_some((key, index))
-    });
-    pairs.collect()
-}
-
-/// Loads a key that needs nothing from its certificate.
-fn signing_key(key: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
-    any_supported_type(key).ok()
-}
-
-/// Returns the version and the private scalar of an EC key, both encoded.
-fn ec_parts<'a>(key: &'a PrivateKeyDer<'_>) -> Option<(&'a [u8], &'a [u8])> {
-    let sec1 = match key {
-        PrivateKeyDer::Sec1(_) => key.secret_der(),
-        _ => {
-            let fields = der::first(key.secret_der())?.children()?;
-            let algorithm = der::first(fields.get(1)?.content)?;
-            (algorithm.content == EC_PUBLIC_KEY).then_some(fields.get(2)?.content)?
-        }
+    let Ok(key) = any_supported_type(key) else {
+        return Vec::new();
     };
-    let fields = der::first(sec1)?.children()?;
-    Some((fields.first()?.encoded, fields.get(1)?.encoded))
-}
-
-/// Adds the public key to an EC key. Java omits it, and `ring` requires it and checks that it
-/// belongs to the private key.
-fn with_public_key(key: &PrivateKeyDer<'_>, public: &[u8]) -> Option<PrivateKeyDer<'static>> {
-    let (version, scalar) = ec_parts(key)?;
-    let public = der::encode(EXPLICIT_1, &[&der::encode(BIT_STRING, &[&[0], public])]);
-    let sec1 = der::encode(SEQUENCE, &[version, scalar, &public]);
-    Some(PrivateKeyDer::Sec1(sec1.into()))
+    let public = key.public_key();
+    let is_own = |it: &X509Certificate<'_>| public.as_deref() == Some(it.public_key().raw);
+    let indexes = (0..certificates.len()).filter(|index| is_own(&certificates[*index]));
+    indexes.map(|index| (Arc::clone(&key), index)).collect()
 }
 
 /// Explains why no key and certificate form a pair.
 fn mismatch(store: &Store, first: &X509Certificate<'_>) -> String {
-    let is_supported = |key: &PrivateKeyDer<'_>| {
-        let scalar = ec_parts(key).and_then(|(_, scalar)| der::first(scalar));
-        signing_key(key).is_some() || scalar.is_some_and(|it| [32, 48].contains(&it.content.len()))
-    };
-    match store.keys.iter().any(is_supported) {
-        true => format!(
-            "the private key does not match the certificate of {}; use the key for which the \
-             certificate was issued",
-            describe(first)
-        ),
-        false => "the private key is corrupt or of an unsupported type; use RSA with 2048 to 4096 \
-                  bits, ECDSA with P-256, P-384 or P-521, or Ed25519"
-            .to_owned(),
+    if store
+        .keys
+        .iter()
+        .all(|key| any_supported_type(key).is_err())
+    {
+        return "the private key is corrupt or of an unsupported type; use RSA with 2048 to 8192 \
+                bits, ECDSA with P-256, P-384 or P-521, or Ed25519"
+            .to_owned();
     }
+    format!(
+        "the private key does not match the certificate of {}; use the key for which the \
+         certificate was issued",
+        describe(first)
+    )
 }
 
 /// Returns the start and the end of the validity period, in seconds since the Unix epoch.

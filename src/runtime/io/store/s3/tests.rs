@@ -333,7 +333,10 @@ fn private_ca() -> (String, Arc<ServerConfig>) {
     let params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     let chain = vec![params.signed_by(&key, &ca).unwrap().der().clone()];
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-    let config = ServerConfig::builder().with_no_client_auth();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = ServerConfig::builder_with_provider(provider);
+    let config = config.with_safe_default_protocol_versions().unwrap();
+    let config = config.with_no_client_auth();
     let config = config.with_single_cert(chain, key).unwrap();
     (ca.pem(), Arc::new(config))
 }
