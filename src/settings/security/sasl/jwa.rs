@@ -15,6 +15,7 @@ pub(super) enum Algorithm {
     PS512,
     ES256,
     ES384,
+    ES512,
     EdDSA,
 }
 
@@ -30,6 +31,7 @@ impl Algorithm {
             "PS512" => Algorithm::PS512,
             "ES256" => Algorithm::ES256,
             "ES384" => Algorithm::ES384,
+            "ES512" => Algorithm::ES512,
             "EdDSA" => Algorithm::EdDSA,
             _ => return None,
         })
@@ -65,6 +67,7 @@ impl PublicKey {
             Algorithm::PS512 => rsa(&signature::RSA_PSS_2048_8192_SHA512),
             Algorithm::ES256 => curve(&signature::ECDSA_P256_SHA256_FIXED),
             Algorithm::ES384 => curve(&signature::ECDSA_P384_SHA384_FIXED),
+            Algorithm::ES512 => curve(&signature::ECDSA_P521_SHA512_FIXED),
             Algorithm::EdDSA => curve(&signature::ED25519),
         }
     }

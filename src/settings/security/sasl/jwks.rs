@@ -3,14 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use aws_lc_rs::signature::RsaPublicKeyComponents;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
 use super::endpoint::{EndpointError, Location};
-use super::jwa::{Algorithm, PublicKey};
-use super::jwt::{Jwt, Object, TokenError, decode_base64, text};
+use super::jwk::{Key, UnusableKey, is_for_signatures};
+use super::jwt::{Jwt, Object, TokenError};
 use super::mechanism::Settings;
 use super::outcome::excerpt;
 use crate::security::SecurityError;
@@ -26,14 +25,8 @@ const HTTP_RETRY_INTERVAL_MS: u64 = 10_000;
 /// A file is cheap to read, so it is read at least this often.
 const FILE_INTERVAL_MS: u64 = 1000;
 
-const RSA_ALGORITHMS: &[Algorithm] = &[
-    Algorithm::RS256,
-    Algorithm::RS384,
-    Algorithm::RS512,
-    Algorithm::PS256,
-    Algorithm::PS384,
-    Algorithm::PS512,
-];
+/// The most unusable keys of one key set that are logged and remembered.
+const UNUSABLE_COUNT_MAX: usize = 16;
 
 /// Why the provider's keys cannot be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -44,88 +37,58 @@ pub(super) enum KeySetError {
     Malformed,
     #[error(
         "the key set has no usable signing key; it needs an RSA key of 2048 to 8192 bits, or a \
-         P-256, P-384 or Ed25519 key"
+         P-256, P-384, P-521 or Ed25519 key"
     )]
     NoKeys,
 }
 
-struct Key {
-    id: Option<String>,
-    algorithms: Vec<Algorithm>,
-    public: PublicKey,
+#[derive(Default)]
+pub(super) struct KeySet {
+    usable: Vec<Key>,
+    unusable: Vec<UnusableKey>,
 }
-
-impl Key {
-    /// Returns `None` for a key that is not a supported public signing key.
-    fn parse(jwk: &Object) -> Option<Key> {
-        let may_verify = |operations: &Vec<Value>| operations.iter().any(|it| it == "verify");
-        let operations = jwk.get("key_ops").and_then(Value::as_array);
-        if text(jwk, "use").is_some_and(|it| it != "sig") || !operations.is_none_or(may_verify) {
-            return None;
-        }
-        let number = |name| decode_base64(text(jwk, name)?);
-        let point = |size| {
-            let (x, y) = (number("x")?, number("y")?);
-            let point = [&[4][..], &x, &y].concat();
-            (x.len() == size && y.len() == size).then_some(PublicKey::Point(point))
-        };
-        let (algorithms, public) = match (text(jwk, "kty")?, text(jwk, "crv")) {
-            ("RSA", _) => (RSA_ALGORITHMS, rsa_key(&number("n")?, &number("e")?)?),
-            ("EC", Some("P-256")) => (&[Algorithm::ES256][..], point(32)?),
-            ("EC", Some("P-384")) => (&[Algorithm::ES384][..], point(48)?),
-            ("OKP", Some("Ed25519")) => {
-                let x = number("x").filter(|x| x.len() == 32)?;
-                (&[Algorithm::EdDSA][..], PublicKey::Point(x))
-            }
-            _ => return None,
-        };
-        let mut algorithms = algorithms.to_vec();
-        if let Some(name) = text(jwk, "alg") {
-            let only = Algorithm::parse(name)?;
-            algorithms.retain(|algorithm| *algorithm == only);
-        }
-        (!algorithms.is_empty()).then(|| Key {
-            id: text(jwk, "kid").map(str::to_owned),
-            algorithms,
-            public,
-        })
-    }
-}
-
-fn rsa_key(modulus: &[u8], exponent: &[u8]) -> Option<PublicKey> {
-    // Some providers encode Java's signed integers, whose leading zero `ring` rejects.
-    let modulus = modulus.strip_prefix(&[0]).unwrap_or(modulus);
-    let key = PublicKey::Rsa(RsaPublicKeyComponents {
-        n: modulus.to_vec(),
-        e: exponent.to_vec(),
-    });
-    (256..=1024).contains(&modulus.len()).then_some(key)
-}
-
-pub(super) struct KeySet(Vec<Key>);
 
 impl KeySet {
     /// Parses a JWKS document. Unsupported keys are skipped, as RFC 7517 requires.
     pub(super) fn parse(document: &[u8]) -> Result<KeySet, KeySetError> {
         let document: Option<Object> = serde_json::from_slice(document).ok();
         let keys = document.as_ref().and_then(|it| it.get("keys")?.as_array());
-        let keys = keys.ok_or(KeySetError::Malformed)?;
-        let keys = keys.iter().filter_map(|key| Key::parse(key.as_object()?));
-        Ok(KeySet(keys.collect()))
+        let keys = keys.ok_or(KeySetError::Malformed)?.iter();
+        let mut set = KeySet::default();
+        for jwk in keys
+            .filter_map(Value::as_object)
+            .filter(|it| is_for_signatures(it))
+        {
+            match Key::parse(jwk) {
+                Ok(key) => set.usable.push(key),
+                Err(key) => set.unusable.push(key),
+            }
+        }
+        set.unusable.truncate(UNUSABLE_COUNT_MAX);
+        Ok(set)
+    }
+
+    /// Explains why no key fits a token.
+    fn missing_key(&self, token: &Jwt<'_>) -> TokenError {
+        let key_id = excerpt(token.key_id.as_deref().unwrap_or_default());
+        match self.unusable.iter().find(|key| key.id == key_id) {
+            Some(key) => TokenError::UnusableKey(key.clone()),
+            None => TokenError::UnknownKey {
+                algorithm: token.algorithm,
+                key_id,
+            },
+        }
     }
 
     /// Verifies a token's signature.
     pub(super) fn verify(&self, token: &Jwt<'_>) -> Result<(), TokenError> {
-        let candidates = self.0.iter().filter(|key| {
+        let candidates = self.usable.iter().filter(|key| {
             let has_id = token.key_id.is_none() || token.key_id == key.id;
             has_id && key.algorithms.contains(&token.algorithm)
         });
         let mut candidates = candidates.take(CANDIDATES_MAX).peekable();
         if candidates.peek().is_none() {
-            return Err(TokenError::UnknownKey {
-                algorithm: token.algorithm,
-                key_id: excerpt(token.key_id.as_deref().unwrap_or_default()),
-            });
+            return Err(self.missing_key(token));
         }
         let signature = URL_SAFE_NO_PAD.decode(token.signature);
         let signature = signature.map_err(|_| TokenError::InvalidSignature)?;
@@ -170,7 +133,7 @@ impl Jwks {
             location,
             refresh_interval_ms,
             retry_interval_ms,
-            keys: RwLock::new(Arc::new(KeySet(Vec::new()))),
+            keys: RwLock::default(),
             may_be_stale: AtomicBool::new(false),
             schedule: Mutex::default(),
         };
@@ -178,9 +141,12 @@ impl Jwks {
         Ok(jwks)
     }
 
+    fn keys(&self) -> Arc<KeySet> {
+        Arc::clone(&self.keys.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
     pub(super) fn verify(&self, token: &Jwt<'_>) -> Result<(), TokenError> {
-        let keys = Arc::clone(&self.keys.read().unwrap_or_else(PoisonError::into_inner));
-        let verified = keys.verify(token);
+        let verified = self.keys().verify(token);
         verified.inspect_err(|_| self.may_be_stale.store(true, Ordering::Relaxed))
     }
 
@@ -208,7 +174,15 @@ impl Jwks {
         let error = |reason: KeySetError| SecurityError::new(format!("{}: {reason}", self.setting));
         let document = self.location.read().map_err(|it| error(it.into()))?;
         let keys = KeySet::parse(&document).map_err(error)?;
-        let is_empty = keys.0.is_empty();
+        let known = self.keys();
+        for key in keys
+            .unusable
+            .iter()
+            .filter(|it| !known.unusable.contains(it))
+        {
+            logging::warn!("{}: {key}; its tokens are rejected", self.setting);
+        }
+        let is_empty = keys.usable.is_empty();
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
         match is_empty {
             true => Err(error(KeySetError::NoKeys)),

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value};
 
 use super::jwa::Algorithm;
+use super::jwk::UnusableKey;
 use super::mechanism::Settings;
 use super::outcome::excerpt;
 use crate::security::SecurityError;
@@ -30,6 +31,8 @@ pub(super) enum TokenError {
         algorithm: Algorithm,
         key_id: String,
     },
+    #[error("the token's {0}")]
+    UnusableKey(UnusableKey),
     #[error("the token's signature is invalid")]
     InvalidSignature,
     #[error("the token's claims are malformed")]

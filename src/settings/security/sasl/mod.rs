@@ -9,6 +9,7 @@ mod endpoint;
 mod fuzzing;
 mod jaas;
 mod jwa;
+mod jwk;
 mod jwks;
 mod jwt;
 mod kerberos;

@@ -1,12 +1,14 @@
 //! The broker's validation of tokens.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::provider::{Endpoint, SigningKey, claims, encode, key_set, unsigned};
 use super::{no_credentials, properties};
 use crate::security::SecurityError;
 use crate::security::sasl::jwks::KeySet;
-use crate::security::sasl::jwt::Jwt;
+use crate::security::sasl::jwt::{Jwt, decode_base64};
 use crate::security::sasl::oauth::{INVALID_TOKEN, InitialResponse, client_message};
 use crate::security::sasl::{SaslServer, Step};
 use crate::security::scram::ScramMechanism;
@@ -101,10 +103,60 @@ fn every_accepted_algorithm_authenticates() {
         let token = fixture["tokens"][algorithm].as_str().unwrap();
         assert_eq!(present(&rsa, token), alice(EXP * 1000), "{algorithm}");
     }
-    let keys = ["ES256", "ES384", "EdDSA"].map(|name| SigningKey::new(name, name));
+    let keys = ["ES256", "ES384", "ES512", "EdDSA"].map(|name| SigningKey::new(name, name));
     let server = server(&key_set(&keys.each_ref()));
     for key in keys {
         assert_eq!(present(&server, &key.sign(&claims(EXP))), alice(EXP * 1000));
+    }
+}
+
+#[test]
+fn numbers_of_keys_may_have_any_length_and_either_base64_alphabet() {
+    let number = |text: &Value| decode_base64(text.as_str().unwrap()).unwrap();
+    let with_sign_byte = |text: &Value| STANDARD.encode([&[0][..], &number(text)].concat());
+    let mut rsa: Value = serde_json::from_str(include_str!("rsa_tokens.json")).unwrap();
+    for name in ["n", "e"] {
+        rsa["keys"][0][name] = with_sign_byte(&rsa["keys"][0][name]).into();
+    }
+    let token = rsa["tokens"]["RS256"].as_str().unwrap();
+    assert_eq!(present(&server(&rsa.to_string()), token), alice(EXP * 1000));
+
+    // Half of all P-521 coordinates begin with a zero.
+    let mut keys = (0..100).map(|_| SigningKey::new("ES512", "k1"));
+    let mut key = keys.find(|it| number(&it.jwk["x"])[0] == 0).unwrap();
+    key.jwk["x"] = encode(&number(&key.jwk["x"])[1..]).into();
+    key.jwk["y"] = with_sign_byte(&key.jwk["y"]).into();
+    let token = key.sign(&claims(EXP));
+    assert_eq!(
+        present(&server(&key_set(&[&key])), &token),
+        alice(EXP * 1000)
+    );
+}
+
+#[test]
+fn a_token_of_an_unusable_key_is_rejected_with_the_keys_fault() {
+    let usable = SigningKey::new("ES256", "usable");
+    let mut key = SigningKey::new("ES256", "odd");
+    let intact = key.jwk.clone();
+    let short_rsa = json!({"kty": "RSA", "n": encode([0xff; 128]), "e": "AQAB"});
+    for (changes, expected) in [
+        (json!({"crv": "P-192"}), "type `EC P-192`"),
+        (json!({"alg": "ES384"}), "`alg` is `ES384`"),
+        (json!({"x": encode([1; 33])}), "`x` is"),
+        (json!({"y": "?"}), "`y` is"),
+        (json!({"y": "AQ"}), "not a point"),
+        (short_rsa, "1024 bits"),
+    ] {
+        key.jwk = intact.clone();
+        for (name, value) in changes.as_object().unwrap() {
+            key.jwk[name] = value.clone();
+        }
+        let server = server(&key_set(&[&usable, &key]));
+        let reason = present(&server, &key.sign(&claims(EXP))).unwrap_err();
+        assert!(
+            reason.contains("key `odd`") && reason.contains(expected),
+            "{reason}"
+        );
     }
 }
 
@@ -208,7 +260,8 @@ fn keys_that_are_not_for_verification_are_skipped() {
         ("key_ops", json!(["encrypt"])),
         ("alg", json!("ES384")),
         ("kty", json!("oct")),
-        ("crv", json!("P-521")),
+        ("crv", json!("P-384")),
+        ("crv", json!("P-192")),
     ] {
         let mut jwk = key.jwk.clone();
         jwk[name] = value;

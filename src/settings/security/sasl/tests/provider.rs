@@ -53,12 +53,10 @@ pub(crate) struct SigningKey {
 }
 
 impl SigningKey {
-    /// Generates a key for `ES256`, `ES384` or `EdDSA`.
+    /// Generates a key for `ES256`, `ES384`, `ES512` or `EdDSA`.
     pub(crate) fn new(algorithm: &str, id: &str) -> SigningKey {
-        let random = SystemRandom::new();
         let ecdsa = |scheme, curve: &str| {
-            let document = EcdsaKeyPair::generate_pkcs8(scheme, &random).unwrap();
-            let pair = EcdsaKeyPair::from_pkcs8(scheme, document.as_ref()).unwrap();
+            let pair = EcdsaKeyPair::generate(scheme).unwrap();
             let point = &pair.public_key().as_ref()[1..];
             let (x, y) = point.split_at(point.len() / 2);
             let jwk = json!({"kty": "EC", "crv": curve, "x": encode(x), "y": encode(y)});
@@ -67,9 +65,9 @@ impl SigningKey {
         let (pair, mut jwk) = match algorithm {
             "ES256" => ecdsa(&signature::ECDSA_P256_SHA256_FIXED_SIGNING, "P-256"),
             "ES384" => ecdsa(&signature::ECDSA_P384_SHA384_FIXED_SIGNING, "P-384"),
+            "ES512" => ecdsa(&signature::ECDSA_P521_SHA512_FIXED_SIGNING, "P-521"),
             _ => {
-                let document = Ed25519KeyPair::generate_pkcs8(&random).unwrap();
-                let pair = Ed25519KeyPair::from_pkcs8(document.as_ref()).unwrap();
+                let pair = Ed25519KeyPair::generate().unwrap();
                 let jwk = json!({"kty": "OKP", "crv": "Ed25519", "x": encode(pair.public_key())});
                 (Pair::Ed25519(pair), jwk)
             }
