@@ -1,8 +1,9 @@
 //! Authorization: who sent a request, and whether they may perform an operation on a resource.
 //!
 //! Handlers check the same operations and resources as Kafka's. The ACLs in the metadata decide if
-//! `authorizer.class.name` is set; otherwise everything is allowed. Only tests install an
-//! [`Authorizer`], so this module is hidden and not part of the stable API.
+//! `authorizer.class.name` is set; otherwise everything is allowed, unless the node
+//! rejects clients (`missing_authorizer.rs`). Only tests install an [`Authorizer`], so this
+//! module is hidden and not part of the stable API.
 //!
 //! **Invariant:** a handler checks authorization before it reveals whether a named resource exists.
 
@@ -82,10 +83,17 @@ impl Call {
 
     #[inline]
     fn has_authorizer(&self) -> bool {
-        self.node.acl_authorizer.is_some() || self.node.authorizer.is_some()
+        let node = &self.node;
+        node.acl_authorizer.is_some()
+            || node.authorizer.is_some()
+            || node.unenforced_acls().is_some()
     }
 
     fn ask_authorizers(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
+        // Only other brokers get this far on such a node.
+        if self.node.unenforced_acls().is_some() {
+            return operation == AclOperation::ClusterAction;
+        }
         let is_in_acls = self.node.acl_authorizer.as_ref().is_none_or(|authorizer| {
             let (resource_type, name) = resource.parts();
             self.node.shard.with_image(|image| {
@@ -125,6 +133,9 @@ impl Call {
 
     /// Like [`Call::is_permitted`], for at least one topic, existing or not.
     pub(super) fn is_permitted_on_any_topic(&self, operation: AclOperation) -> bool {
+        if self.node.unenforced_acls().is_some() {
+            return false;
+        }
         let is_in_acls = self.node.acl_authorizer.as_ref().is_none_or(|authorizer| {
             let requester = self.requester();
             self.node.shard.with_image(|image| {

@@ -31,6 +31,7 @@ mod host_limits;
 mod listeners;
 mod loggers;
 mod metadata_listings;
+mod missing_authorizer;
 mod monitor;
 mod moves;
 mod node;

@@ -17,6 +17,7 @@ use super::creators::Creators;
 use super::delegation_tokens::DelegationTokens;
 use super::follower_memory::FollowerMemory;
 use super::metadata_listings::Listings;
+use super::missing_authorizer::MissingAuthorizer;
 use super::moves::Mover;
 use super::quotas::QuotaBuckets;
 use super::request_memory::{RequestMemory, RequestPermit};
@@ -55,6 +56,7 @@ pub(super) struct Node {
     pub(super) stores: Option<Arc<ListenerStores>>,
     /// Set if `authorizer.class.name` is.
     pub(super) acl_authorizer: Option<Arc<StandardAuthorizer>>,
+    pub(super) missing_authorizer: Option<MissingAuthorizer>,
     /// Set by tests only.
     pub(super) authorizer: Option<Arc<dyn Authorizer>>,
     pub(super) audit: Audit,

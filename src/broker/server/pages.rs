@@ -34,6 +34,15 @@ fn blocked_page(request: &Request) -> Response {
     }
 }
 
+fn check_ready(monitor: &Monitor) -> Result<(), &'static str> {
+    let (config, shard) = (&monitor.config, &monitor.shard);
+    // This also stops a rolling restart that removes the authorizer. A controller still votes.
+    if config.lacks_authorizer() && shard.image().acls().count() > 0 && config.cluster().is_broker {
+        return Err("the metadata has ACLs, but authorizer.class.name is not set");
+    }
+    shard.check_ready()
+}
+
 impl Pages {
     pub(super) fn new(watchdog: Option<Watchdog>) -> Pages {
         Pages {
@@ -89,7 +98,7 @@ impl Pages {
             }
             "/readyz" => {
                 let monitor = self.monitor.get().ok_or("the node is starting");
-                match monitor.and_then(|it| it.shard.check_ready()) {
+                match monitor.and_then(|it| check_ready(it)) {
                     Ok(()) => Response::ok(TEXT, "ready\n"),
                     Err(reason) => Response::refused(Status::Unavailable, reason),
                 }

@@ -33,6 +33,7 @@ use super::frame_buffer::FrameBuffer;
 use super::handshakes::Handshakes;
 use super::listeners;
 use super::metadata_listings::{ListingCache, Listings};
+use super::missing_authorizer::MissingAuthorizer;
 use super::monitor::{self, Monitor, SnapshotRequests};
 use super::moves::{self, Mover, Routes, Source};
 use super::node::Node;
@@ -487,6 +488,7 @@ fn serve_connections(
         listings: Listings::new(&plan.listings),
         stores: security.stores.clone(),
         acl_authorizer: security.authorizer.clone(),
+        missing_authorizer: MissingAuthorizer::new(&plan.config),
         authorizer: plan.authorizer.clone(),
         audit: security.audit.clone(),
         quotas: Arc::clone(&security.quotas),

@@ -163,10 +163,23 @@ impl BrokerConfig {
     #[doc(hidden)]
     pub fn authorizer(&self) -> Option<AuthorizerConfig> {
         self.settings.text_if_set(AUTHORIZER)?;
-        Some(AuthorizerConfig {
+        Some(self.authorizer_settings())
+    }
+
+    /// Returns the settings that an authorizer has, or would have.
+    #[doc(hidden)]
+    pub fn authorizer_settings(&self) -> AuthorizerConfig {
+        AuthorizerConfig {
             super_users: super_users(&self.settings).map(str::to_owned).collect(),
             allow_if_no_acl: self.settings.boolean("allow.everyone.if.no.acl.found"),
-        })
+        }
+    }
+
+    /// Returns whether `authorizer.class.name` is neither a class nor empty on purpose. Such a node
+    /// rejects clients while the metadata has ACLs.
+    #[doc(hidden)]
+    pub fn lacks_authorizer(&self) -> bool {
+        !self.settings.is_set(AUTHORIZER)
     }
 }
 

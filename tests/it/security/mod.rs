@@ -8,6 +8,7 @@ pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod delegation_tokens;
 pub(crate) mod listeners;
+pub(crate) mod missing_authorizer;
 pub(crate) mod quotas;
 pub(crate) mod sasl;
 pub(crate) mod scram_credentials;

@@ -16,6 +16,7 @@ macro_rules! routes {
             call: Call,
             body: CheckedBody,
         ) -> Result<ReplyFuture, CloseReason> {
+            call.require_authorizer_for_acls()?;
             match call.header.api_key {
                 Api::Produce => produce::handle(call, body).await,
                 Api::ApiVersions => api_versions::handle(&call, body),

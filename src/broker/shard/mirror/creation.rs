@@ -26,6 +26,12 @@ impl Shard {
             // A controller of release 0.4.0 would ignore the option.
             MirrorRejection::unless_finalized(&self.image(), "This option of a mirror")?;
         }
+        if spec.copies_acls && self.core.config().lacks_authorizer() {
+            return Err(MirrorRejection::invalid(
+                "A broker without an authorizer rejects all clients once it has ACLs. Set \
+                 authorizer.class.name on every node, or omit --acls.",
+            ));
+        }
         let reactor = self.core.reactor();
         let check = async {
             let (source, mut listing) = self.check_source(cluster_id, name, spec).await?;

@@ -4,12 +4,16 @@ use ringlog_settings::config::BrokerConfig;
 use ringlog_settings::security::acl::{Acls, AddressRange};
 
 pub(in crate::shard) fn log(config: &BrokerConfig, acls: &Acls) {
-    if acls.count() > 0 && config.authorizer().is_none() {
-        logging::warn!(
+    if acls.count() > 0 && config.lacks_authorizer() {
+        logging::error!(
             acls = acls.count(),
-            "the metadata has ACLs, but this node allows every request because \
-             authorizer.class.name is not set"
+            "this node rejects all clients, because the metadata has ACLs and \
+             authorizer.class.name is not set; set it to \
+             org.apache.kafka.metadata.authorizer.StandardAuthorizer, or to an empty value to give \
+             every client full access"
         );
+    }
+    if config.authorizer().is_none() {
         return;
     }
     let with_range = |is_valid: bool| {

@@ -91,7 +91,7 @@ impl Used {
         Used {
             protocols: protocols.collect(),
             names,
-            has_authorizer: settings.is_set(AUTHORIZER),
+            has_authorizer: settings.text_if_set(AUTHORIZER).is_some(),
         }
     }
 

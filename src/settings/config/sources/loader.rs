@@ -301,6 +301,14 @@ impl Loader {
         let resolved = self.resolved(entry, shown, providers)?;
         let text = resolved.as_deref().unwrap_or(&entry.text).trim();
         if means_unset(key, text) {
+            // This disables stored ACLs, so a reference that resolves to nothing does not count.
+            if key.name == AUTHORIZER && resolved.is_none() {
+                self.settings.put(Setting {
+                    key,
+                    value: None,
+                    source: Source::Broker(place.clone()),
+                });
+            }
             return Ok(());
         }
         let value = Value::parse(key, text).map_err(|reason| {

@@ -216,8 +216,10 @@ pub(in crate::config) const AUTHENTICATION_KEYS: &[Key] = &[
 ];
 
 pub(in crate::config) const AUTHORIZATION_KEYS: &[Key] = &[
-    class("authorizer.class.name", &[STANDARD_AUTHORIZER])
-        .doc("Enables ACLs. If not set, every client has full access."),
+    class("authorizer.class.name", &[STANDARD_AUTHORIZER]).doc(
+        "Enables ACLs. If not set, every client has full access, or none if the metadata has ACLs. \
+         An empty value ignores them.",
+    ),
     text("super.users").doc(
         "The principals that may do everything, separated by semicolons: \
          `User:admin;User:CN=broker,O=example`.",

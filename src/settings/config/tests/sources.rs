@@ -132,6 +132,7 @@ fn references_are_resolved() {
         ["/mnt/a/pod-0", "/${x}"].map(PathBuf::from)
     );
     assert_eq!(config.num_partitions, 12);
+    assert!(config.lacks_authorizer());
     assert_eq!(config.settings.warnings(), [""; 0]);
     // A node without TLS needs no provider for a TLS key.
     let config = provided("ssl.key.password=${vault:kafka:password}").unwrap();
