@@ -115,7 +115,8 @@ class Source:
 
     def client_file(self, name: str, secret: str | None = None) -> Path:
         login = settings.Login(self.authority.certificate, None, settings.PLAIN, USER, secret)
-        return settings.write(self.root / f"{name}.properties", login.java())
+        properties = login.java() | {"bootstrap.servers": self.mirror_address}
+        return settings.write(self.root / f"{name}.properties", properties)
 
     def close(self) -> None:
         for node in filter(None, [*self.nodes, self.zookeeper]):

@@ -221,6 +221,7 @@ fn loops_and_foreign_properties_are_rejected() {
     for (contents, fault) in [
         ("security.protocol=hunter2", "invalid"),
         (&other, "does not list"),
+        ("client.id=hunter2", "must set bootstrap.servers"),
     ] {
         fs::write(&file, contents).unwrap();
         let error = create_mirror(&mut wire, &pair.destination, spec.clone()).unwrap_err();
@@ -230,8 +231,35 @@ fn loops_and_foreign_properties_are_rejected() {
         );
     }
     // Other topics may flow in the opposite direction.
-    fs::write(&file, "").unwrap();
+    let own = format!("bootstrap.servers={}", pair.destination.address());
+    fs::write(&file, own).unwrap();
     create_mirror(&mut wire, &pair.destination, spec).unwrap();
+}
+
+#[test]
+fn an_existing_mirror_needs_no_servers_in_its_file_until_its_source_changes() {
+    let mut pair = Pair::start();
+    let topic = create(&mut pair.source.connect(), "t", 1, &[]);
+    let files = directory();
+    let file = files.path().join("source.properties");
+    fs::write(&file, format!("bootstrap.servers={}", pair.source_address)).unwrap();
+    let options = format!("t --source-config {}", file.display());
+    pair.create(&options).done();
+
+    fs::write(&file, "").unwrap();
+    pair.destination.restart(&SETTINGS);
+    produce(&mut pair.source.connect(), &topic, 0, &batch(&["x"]));
+    pair.wait_for_ends(&[1]);
+    pair.create(&format!("{options} --rate-limit 1M")).done();
+    let elsewhere = pair.destination.address();
+    pair.mirror(&format!("create m --from {elsewhere} --topics {options}"))
+        .failed("must set bootstrap.servers");
+}
+
+#[test]
+fn acls_are_not_copied_to_a_broker_that_would_reject_its_clients() {
+    let pair = Pair::start_with(&AUTHORIZER, &[]);
+    pair.create("t --acls").failed("authorizer.class.name");
 }
 
 #[test]

@@ -74,6 +74,8 @@ pub(super) enum FileFault {
     Invalid,
     #[error("its bootstrap.servers does not list every address of the mirror's source")]
     OtherServers,
+    #[error("it must set bootstrap.servers, so that its credentials go to no other address")]
+    NoServers,
 }
 
 impl SourceError {
@@ -98,6 +100,9 @@ async fn connect(core: &Core, name: &str, spec: &MirrorSpec) -> Result<Client, S
         client_id: "ringlog-mirror".to_owned(),
         ..ClientOptions::new(&spec.bootstrap_servers)
     };
+    let image = core.image();
+    let stored = image.mirror(name);
+    let is_stored = stored.is_some_and(|it| it.spec.has_same_access(spec));
     let (mut options, security) = match &spec.source_config {
         None => (defaults, ClientSecurity::default()),
         Some(path) => {
@@ -109,7 +114,7 @@ async fn connect(core: &Core, name: &str, spec: &MirrorSpec) -> Result<Client, S
             {
                 Ok(contents) => {
                     core.reactor()
-                        .beside(move || load(&contents, defaults))
+                        .beside(move || load(&contents, defaults, is_stored))
                         .await
                 }
                 Err(error) => Err(FileFault::Unreadable(error.kind())),
@@ -121,11 +126,7 @@ async fn connect(core: &Core, name: &str, spec: &MirrorSpec) -> Result<Client, S
             })?
         }
     };
-    let image = core.image();
-    if image
-        .mirror(name)
-        .is_some_and(|it| it.spec.has_same_access(spec))
-    {
+    if is_stored {
         for address in image.mirror_source_brokers(name) {
             if !options.bootstrap_servers.contains(address) {
                 options.bootstrap_servers.push(address.clone());
@@ -137,12 +138,17 @@ async fn connect(core: &Core, name: &str, spec: &MirrorSpec) -> Result<Client, S
     Ok(Client::with_security(core.reactor(), options, security).await?)
 }
 
-/// Blocks while it reads key stores and config providers' files.
+/// Blocks while it reads key stores and config providers' files. `is_stored` means that a mirror
+/// already uses this file with these servers, so the file need not name them.
 fn load(
     contents: &[u8],
-    defaults: ClientOptions,
+    mut defaults: ClientOptions,
+    is_stored: bool,
 ) -> Result<(ClientOptions, ClientSecurity), FileFault> {
     let servers = defaults.bootstrap_servers.clone();
+    if !is_stored {
+        defaults.bootstrap_servers.clear();
+    }
     let mut properties = ClientProperties::default();
     let (mut options, security) = properties
         .add_file("", contents)
@@ -150,6 +156,9 @@ fn load(
         .and_then(|_| properties.connection_options(ClientRole::Consumer, defaults))
         .map_err(|_| FileFault::Invalid)?;
     // The file's owner decides where its credentials may be sent.
+    if options.bootstrap_servers.is_empty() {
+        return Err(FileFault::NoServers);
+    }
     let parse = |server: &String| BrokerAddress::parse(server).ok();
     let allowed: Vec<_> = options.bootstrap_servers.iter().map(parse).collect();
     if !servers.iter().all(|it| allowed.contains(&parse(it))) {

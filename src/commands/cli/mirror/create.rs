@@ -37,7 +37,8 @@ pub(super) struct CreateArgs {
     /// 2d [default: the source's log start]
     #[arg(long, value_name = "TIME", value_parser = parse_start)]
     start_at: Option<Start>,
-    /// Absolute path, on every broker, of a file with the source's client properties (TLS, SASL)
+    /// Absolute path, on every broker, of a file with the source's client properties:
+    /// bootstrap.servers, TLS and SASL
     #[arg(long, value_name = "PATH")]
     source_config: Option<String>,
     /// Bytes per second that the whole cluster may copy, such as 50M [default: no limit]
