@@ -30,6 +30,7 @@ use ringlog_base::protocol::{
 };
 use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{Closer, Notify, Reader, SentBytes, Writer};
+use ringlog_settings::security::sasl::StoredLogin;
 
 use self::writer::send_replies;
 use super::authentication::paced;
@@ -67,6 +68,7 @@ const UNREAD_TIME_MAX: Duration = Duration::from_secs(30);
 /// A connection that no task serves: it is new, or about to move, or has just moved.
 pub(super) struct Connection {
     pub(super) session: Rc<Session>,
+    pub(super) login: Option<StoredLogin>,
     pub(super) halves: (Reader, Writer, Closer),
     /// The bytes that were already read.
     pub(super) frames: FrameBuffer,
@@ -84,6 +86,7 @@ impl Connection {
         Connection {
             weight: node.mover.new_weight(node.reactor.now(), &session),
             session: Rc::new(session),
+            login: None,
             halves,
             frames,
             affinity: Affinity::default(),
@@ -95,6 +98,10 @@ impl Connection {
 pub(super) struct ConnectionState {
     pub(super) peer: SocketAddr,
     pub(super) session: Rc<Session>,
+    /// Set from the SCRAM challenge on. The connection closes when the metadata loses this entry.
+    login: RefCell<Option<StoredLogin>>,
+    /// That has happened, so no further request may start.
+    is_revoked: Cell<bool>,
     pub(super) client: Client,
     pub(super) traffic: TrafficCounter,
     pub(super) affinity: Affinity,
@@ -171,6 +178,8 @@ impl ConnectionState {
             peer: session.peer,
             client: Client::new(session.peer, closer.clone()),
             session,
+            login: RefCell::new(None),
+            is_revoked: Cell::new(false),
             traffic: TrafficCounter::default(),
             affinity,
             weight: RefCell::new(weight),
@@ -281,6 +290,41 @@ impl ConnectionState {
     pub(super) fn stop_reading(&self) {
         self.stop_reading.set(true);
         self.changed.notify_all();
+    }
+
+    /// Takes the login of a SCRAM exchange that has reached its challenge.
+    fn follow_exchange(&self, node: &Node) {
+        let exchange = self.session.exchange.borrow();
+        if let Some(login) = exchange.as_ref().and_then(|it| it.challenged_login()) {
+            self.login.replace(Some(login.clone()));
+            self.close_if_revoked(node);
+        }
+    }
+
+    /// Closes the connection if its login was revoked. A single request that cannot wait long still
+    /// gets its response, because it may be the deletion itself.
+    pub(super) fn close_if_revoked(&self, node: &Node) {
+        let is_revoked = (self.login.borrow().as_ref()).is_some_and(|it| node.is_revoked(it));
+        if !is_revoked || self.is_revoked.get() {
+            return;
+        }
+        logging::info!(peer = %self.peer, principal = ?self.session.principal(),
+            "connection closed: its SCRAM credential or delegation token was removed");
+        self.is_revoked.set(true);
+        self.stop_reading();
+        if self.unanswered.get() != 1 || self.has_long_poll() {
+            self.queue.borrow_mut().clear();
+            self.is_client_gone.set(true);
+            self.client_gone.notify_all();
+            self.close();
+        }
+    }
+
+    fn check_not_revoked(&self) -> Result<(), CloseReason> {
+        if self.is_revoked.get() {
+            return Err(CloseReason::Unauthenticated);
+        }
+        Ok(())
     }
 
     async fn told_to_stop_reading(&self) {
@@ -409,6 +453,8 @@ pub(super) async fn serve_session(
         reader.track_arrivals();
     }
     let registration = node.connections.register(Rc::clone(&state));
+    state.login.replace(connection.login);
+    state.close_if_revoked(&node);
     let metrics = node.shard.metrics();
     metrics.adjust_gauge(ShardGauge::Connections, 1);
     let sending = node
@@ -431,12 +477,15 @@ pub(super) async fn serve_session(
         (Some(halves), Some(granted), _) => {
             // The stream does not count as a connection's load, and would keep its last sample.
             drop(state.weight.borrow_mut().take());
-            let serving = replication_stream::serve(&node, &state.session, granted, halves);
+            let revoked = node.revoked(state.login.take());
+            let serving =
+                replication_stream::serve(&node, &state.session, granted, halves, revoked);
             Box::pin(serving).await;
         }
         (Some(halves), None, Ok(Some(planned))) => {
             let connection = Connection {
                 session: Rc::clone(&state.session),
+                login: state.login.take(),
                 halves,
                 frames,
                 affinity: state.affinity.clone(),
@@ -480,6 +529,7 @@ async fn read_requests(
         else {
             return Ok(None);
         };
+        state.check_not_revoked()?;
         let unanswered = state.unanswered.get();
         state.affinity.request_read(frame.size(), unanswered);
         let charge = RequestCharge::new(&state.memory, memory);
@@ -495,6 +545,8 @@ async fn read_requests(
             true => dispatching.await?,
             false => Box::pin(paced(node, &state.session, dispatching)).await?,
         };
+        state.follow_exchange(node);
+        state.check_not_revoked()?;
         state.enqueue(Queued {
             reply,
             on_disconnect,

@@ -204,6 +204,13 @@ impl Connections {
         }
     }
 
+    /// Closes the connections whose credential or token was removed.
+    pub(super) fn close_revoked(&self, node: &Node) {
+        for state in self.inner.open.borrow().values() {
+            state.close_if_revoked(node);
+        }
+    }
+
     /// Returns whether a waiting request could proceed if all connections that hold a negligible
     /// amount of memory released it.
     fn is_little_enough(&self, node: &Node) -> bool {

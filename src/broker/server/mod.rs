@@ -45,6 +45,7 @@ mod released;
 mod replication_stream;
 mod request_memory;
 mod response_memory;
+mod revocation;
 mod security;
 mod session;
 mod shard_body;

@@ -1,6 +1,7 @@
 //! Turns a leader's connection into a replication stream.
 
 use bytes::Bytes;
+use futures_lite::future;
 use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
 use ringlog_base::protocol::replication_stream::{Greeting, QUICK_RETRANSMISSION_TAG};
 use ringlog_base::types::KafkaErrorCode;
@@ -54,6 +55,7 @@ pub(super) async fn serve(
     session: &Session,
     granted: GrantedStream,
     halves: (Reader, Writer, Closer),
+    revoked: impl Future<Output = ()>,
 ) {
     let access = FollowerAccess {
         authorizer: node.acl_authorizer.clone(),
@@ -61,7 +63,7 @@ pub(super) async fn serve(
         ip: session.peer_ip(),
         expires_at: session.expires_at(),
     };
-    let stopping = node.connections.stopping();
+    let stopping = future::or(node.connections.stopping(), revoked);
     node.shard
         .serve_stream(granted, halves, session.peer, access, stopping)
         .await;

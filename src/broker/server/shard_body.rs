@@ -514,9 +514,7 @@ fn serve_connections(
     }));
     let (sampled, shard_index) = (node.connections.clone(), reactor.shard().index());
     shard.on_activity_sample(Box::new(move || sampled.sample(shard_index)));
-    let own = Rc::clone(&node);
-    let reaping = async move { or(own.connections.reap(&own), moves::receive(&own)).await };
-    reactor.spawn(reaping).detach();
+    reactor.spawn(tend_connections(Rc::clone(&node))).detach();
     let told = Rc::downgrade(&node);
     shard.on_server_event(Rc::new(move |event| {
         if let Some(node) = told.upgrade() {
@@ -524,6 +522,12 @@ fn serve_connections(
         }
     }));
     node
+}
+
+/// Runs the reaper until the broker stops, and the other background work on connections meanwhile.
+async fn tend_connections(node: Rc<Node>) {
+    let others = or(moves::receive(&node), node.close_revoked_connections());
+    or(node.connections.reap(&node), others).await;
 }
 
 fn handle(node: &Rc<Node>, event: ServerEvent) {

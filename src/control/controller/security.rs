@@ -3,11 +3,14 @@
 //! The broker that receives a request validates it and derives its records, so a salted password
 //! never leaves that broker. The controller checks what depends on the current metadata.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ringlog_base::types::{KafkaErrorCode, Timestamp};
 use ringlog_machines::metadata::{AnyRecord, DelegationToken, SecurityRecord, SecurityState};
 use ringlog_settings::security::acl::{Acl, AclFilter};
+use ringlog_settings::security::listener::inter_broker_credential;
+use ringlog_settings::security::scram::CredentialId;
 use serde::{Deserialize, Serialize};
 
 use super::machine::Controller;
@@ -76,7 +79,13 @@ impl Controller {
                 changes,
                 validate_only,
             } => {
-                let results = changes.into_iter().map(|it| draft.change(it)).collect();
+                let in_use = Vec::from_iter(inter_broker_credential(&self.config));
+                let results = changes.into_iter().map(|records| {
+                    Controller::check_broker_credentials(&records, &in_use)?;
+                    draft.change(records)
+                });
+                let results = results.collect();
+                draft.revoke_tokens_of_deleted_users();
                 if validate_only {
                     draft.records.clear();
                 }
@@ -114,6 +123,27 @@ impl Controller {
         }
     }
 
+    /// Rejects records that delete a credential with which brokers log in to each other.
+    #[doc(hidden)]
+    pub fn check_broker_credentials(
+        records: &[SecurityRecord],
+        in_use: &[CredentialId],
+    ) -> Result<(), (i16, String)> {
+        let is_deleted = |id: &CredentialId| {
+            records.contains(&SecurityRecord::Credential {
+                user: id.user.clone(),
+                mechanism: id.mechanism,
+                credential: None,
+            })
+        };
+        if in_use.iter().any(is_deleted) {
+            let message = "Brokers log in to each other with this credential, so deleting it would \
+                stop replication. Restart them with another user first.";
+            return Err(policy_violation(message.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Sets the records of `ringlog format --add-scram`, which a new cluster begins with.
     #[doc(hidden)]
     pub fn set_bootstrap(&mut self, records: &[SecurityRecord]) {
@@ -136,6 +166,23 @@ impl SecurityDraft {
         records.iter().try_for_each(|record| self.check(record))?;
         records.into_iter().for_each(|record| self.add(record));
         Ok(Vec::new())
+    }
+
+    /// Removes the tokens of each user whose last credential the draft deletes.
+    fn revoke_tokens_of_deleted_users(&mut self) {
+        let deleted = self.records.iter().filter_map(|record| match record {
+            AnyRecord::Security(SecurityRecord::Credential { user, .. })
+                if !self.state.credentials.contains_key(user.as_str()) =>
+            {
+                Some(format!("User:{user}"))
+            }
+            _ => None,
+        });
+        let owners: BTreeSet<String> = deleted.collect();
+        let tokens = Arc::clone(&self.state.tokens);
+        for token in tokens.values().filter(|it| owners.contains(&it.owner)) {
+            self.add(SecurityRecord::RemoveToken(token.id.clone()));
+        }
     }
 
     fn set_token_expiry(

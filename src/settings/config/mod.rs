@@ -81,6 +81,7 @@ pub use error::{ConfigError, ConfigErrors, InvalidBrokerConfig, InvalidTopicConf
 pub use key::{Key, Kind, Scope, Support, Synonym, Valid};
 pub use released::TopicConfig;
 pub use security::listener_stores::StoreKey;
+pub(crate) use security::logins::INTER_BROKER_MECHANISM;
 pub(crate) use security::{AuthorizerConfig, KERBEROS_RULES_KEY};
 pub use security::{SecurityProperties, SecurityProtocol};
 pub use settings::{Setting, Settings, Source};

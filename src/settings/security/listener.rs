@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use super::SecurityError;
 use super::sasl::{SaslClient, SaslServer};
+use super::scram::{CredentialId, ScramMechanism};
 use super::stores::ListenerStores;
 use super::tls::{ClientTls, ServerTls};
-use crate::config::{BrokerConfig, SecurityProperties};
+use crate::config::{BrokerConfig, INTER_BROKER_MECHANISM, SecurityProperties};
 
 /// Kafka's principal for connections that have not authenticated.
 pub const ANONYMOUS: &str = "User:ANONYMOUS";
@@ -119,4 +120,15 @@ impl PeerCredentials {
             sasl: sasl.transpose()?,
         })
     }
+}
+
+/// Returns the SCRAM credential with which this broker logs in to other brokers, if it has one.
+pub fn inter_broker_credential(config: &BrokerConfig) -> Option<CredentialId> {
+    let mechanism = ScramMechanism::from_name(config.settings.text(INTER_BROKER_MECHANISM))?;
+    let listener = config.cluster().inter_broker_listener;
+    if !config.security_protocol(&listener).has_sasl() {
+        return None;
+    }
+    let client = SaslClient::load(&config.listener_properties(&listener), mechanism.name());
+    client.ok()?.scram_credential()
 }

@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 
 use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use aws_lc_rs::{digest, hmac, pbkdf2};
+use serde::{Deserialize, Serialize};
 
 /// The range of iteration counts that Kafka accepts for a credential.
 pub const ITERATIONS_MIN: i32 = 4096;
@@ -14,10 +15,17 @@ pub const ITERATIONS_MAX: i32 = 16384;
 const RANDOM_SIZE: usize = 24;
 
 /// A SCRAM mechanism. The discriminant is its code in requests and metadata records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ScramMechanism {
     Sha256 = 1,
     Sha512 = 2,
+}
+
+/// Names a user's credential for one mechanism.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CredentialId {
+    pub user: String,
+    pub mechanism: ScramMechanism,
 }
 
 impl ScramMechanism {

@@ -154,8 +154,18 @@ def open_cluster(site: Site) -> None:
     check(site.is_kafka or "any user can create" in node.log.read_text(), "there is no warning")
 
 
+def expire_as(site: Site, name: str, hmac: str) -> None:
+    entry = settings.jaas(SCRAM_256, settings.login_options(SCRAM_256, name))
+    login = site.file(token_login("", "") | {"sasl.jaas.config": entry})
+    tool = f"kafka-delegation-tokens --bootstrap-server {site.address} --command-config {login}"
+    eventually(lambda: site.tools.expect(f"{tool} --describe --owner-principal User:{name}", hmac))
+    site.tools.run(f"{tool} --expire --expiry-time-period -1 --hmac {hmac}")
+
+
 def deleted_owner(site: Site) -> None:
-    """A token outlives its owner, until a SCRAM user of that name expires it."""
+    """A token outlives its Kerberos owner, until a SCRAM user of that name is deleted. On Kafka,
+    that user must expire it.
+    """
     site.kdc.add("leaver")
     token = call(site, "leaver", "Create", {"Renewers": []})
     token_id, hmac = token["TokenId"], base64.b64encode(token["Hmac"]).decode()
@@ -165,11 +175,10 @@ def deleted_owner(site: Site) -> None:
     process.run(worker)
     setting = site.ringlog(f"user set leaver --mechanism {SCRAM_256}", site.keytab_login(ADMIN))
     process.run(setting, f"{settings.password('leaver')}\n".encode())
-    entry = settings.jaas(SCRAM_256, settings.login_options(SCRAM_256, "leaver"))
-    login = site.file(token_login("", "") | {"sasl.jaas.config": entry})
-    tool = f"kafka-delegation-tokens --bootstrap-server {site.address} --command-config {login}"
-    eventually(lambda: site.tools.expect(f"{tool} --describe --owner-principal User:leaver", hmac))
-    site.tools.run(f"{tool} --expire --expiry-time-period -1 --hmac {hmac}")
+    if site.is_kafka:
+        expire_as(site, "leaver", hmac)
+    else:
+        process.run(site.ringlog("user delete leaver", site.keytab_login(ADMIN)))
     wait_until_listed(site, token_id, False)
     expect_failure(worker, "SASL_AUTHENTICATION_FAILED")
 

@@ -1,10 +1,9 @@
 //! Delegation tokens on a single node. `tests/compat/kerberos` compares them with Kafka's, and runs
 //! them on a cluster.
 
-use std::num::NonZeroU32;
 use std::path::Path;
 
-use aws_lc_rs::{digest, hmac, pbkdf2};
+use aws_lc_rs::pbkdf2;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -17,14 +16,14 @@ use ringlog::server::authorization::Resource;
 use crate::broker::{TestBroker, directory};
 use crate::eventually;
 use crate::process::BrokerProcess;
-use crate::security::{acls, listeners, sasl};
+use crate::security::{acls, listeners, sasl, scram_credentials};
 use crate::storage::formats::copy_of;
 use crate::topics::{self, text};
-use crate::wire::Wire;
+use crate::wire::{Outcome, Wire};
 
 type Token = CreateDelegationTokenResponse;
 
-const KEY: &str = "delegation.token.secret.key=a-key-to-look-for";
+pub(super) const KEY: &str = "delegation.token.secret.key=a-key-to-look-for";
 const DAY_MS: i64 = 86_400_000;
 
 const UNSUPPORTED_VERSION: i16 = 35;
@@ -53,7 +52,7 @@ fn request(owner: &str, renewers: &[&str]) -> CreateDelegationTokenRequest {
         .with_renewers(renewers.collect())
 }
 
-fn create(wire: &mut Wire, owner: &str, renewers: &[&str]) -> Token {
+pub(super) fn create(wire: &mut Wire, owner: &str, renewers: &[&str]) -> Token {
     let token = wire.call(3, &request(owner, renewers));
     assert_eq!(token.error_code, 0);
     token
@@ -91,33 +90,17 @@ fn hmacs(wire: &mut Wire) -> Vec<Bytes> {
     response.tokens.into_iter().map(|it| it.hmac).collect()
 }
 
-/// Logs in with SCRAM-SHA-256 (RFC 5802). Returns the connection and its session's lifetime.
-fn log_in(broker: &TestBroker, token: &Token) -> Option<(Wire, i64)> {
+/// Returns the connection and its session's lifetime.
+pub(super) fn log_in(broker: &TestBroker, token: &Token) -> Option<(Wire, i64)> {
     let mut wire = broker.connect();
-    assert_eq!(listeners::handshake(&mut wire, 1, "SCRAM-SHA-256"), 0);
-    let mut send = |message: String| {
-        let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-        Some(wire.call(2, &request)).filter(|response| response.error_code == 0)
-    };
     let first = format!("n={},r=nonce,tokenauth=true", token.token_id);
-    let challenge = send(format!("n,,{first}"))?.auth_bytes;
-    let challenge = str::from_utf8(&challenge).unwrap();
-    let fields: Vec<&str> = challenge.split(',').map(|it| &it[2..]).collect();
-    let (salt, mut salted) = (STANDARD.decode(fields[1]).unwrap(), [0; 32]);
-    let count: NonZeroU32 = fields[2].parse().unwrap();
-    let password = STANDARD.encode(&token.hmac);
-    let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
-    pbkdf2::derive(algorithm, count, &salt, password.as_bytes(), &mut salted);
-    let sign = |key: &[u8], data: &str| {
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), data.as_bytes())
+    let salted_password = |salt: &[u8], count| {
+        let (password, mut salted) = (STANDARD.encode(&token.hmac), [0; 32]);
+        let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
+        pbkdf2::derive(algorithm, count, salt, password.as_bytes(), &mut salted);
+        salted
     };
-    let client_key = sign(&salted, "Client Key");
-    let stored_key = digest::digest(&digest::SHA256, client_key.as_ref());
-    let last = format!("c=biws,r={}", fields[0]);
-    let signature = sign(stored_key.as_ref(), &format!("{first},{challenge},{last}"));
-    let pairs = client_key.as_ref().iter().zip(signature.as_ref());
-    let proof: Vec<u8> = pairs.map(|(a, b)| a ^ b).collect();
-    let lifetime_ms = send(format!("{last},p={}", STANDARD.encode(proof)))?.session_lifetime_ms;
+    let lifetime_ms = scram_credentials::log_in(&mut wire, &first, salted_password)?;
     Some((wire, lifetime_ms))
 }
 
@@ -167,6 +150,7 @@ fn a_token_logs_in_as_its_owner_until_it_is_removed() {
     let owner = &mut acls::user(&broker);
     assert_eq!(expire(owner, &token, -1), 0);
     assert!(log_in(&broker, &token).is_none());
+    assert_eq!(worker.read(), Outcome::Closed);
     assert_eq!(renew(owner, &token, 1).0, NOT_FOUND);
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod delegation_tokens;
 pub(crate) mod listeners;
 pub(crate) mod missing_authorizer;
 pub(crate) mod quotas;
+pub(crate) mod revocation;
 pub(crate) mod sasl;
 pub(crate) mod scram_credentials;
 pub(crate) mod tls;

@@ -294,7 +294,7 @@ fn a_token_endpoint_outage_is_retriable_and_a_wrong_secret_is_not() {
 }
 
 #[test]
-fn connections_re_authenticate_until_the_credential_is_deleted() {
+fn connections_re_authenticate_until_the_password_changes() {
     let site = Site::start(&["connections.max.reauth.ms=4000"]);
     let file = site.file("SASL_SSL", &login("SCRAM-SHA-512", "alice", "secret"));
     let body = async |client: Client| {
@@ -307,8 +307,8 @@ fn connections_re_authenticate_until_the_credential_is_deleted() {
         let (first, second) = futures_lite::future::zip(first, second).await;
         assert_eq!(first.unwrap().brokers, second.unwrap().brokers);
         let admin = Admin::new(&client);
-        let deleted = admin.delete_scram_credential("alice", ScramMechanism::Sha512);
-        deleted.await.unwrap();
+        let changed = admin.set_scram_credential("alice", ScramMechanism::Sha512, "new", 4096);
+        changed.await.unwrap();
         reactor.sleep(Duration::from_millis(4100)).await;
         let late = connection.call(12, &request).await;
         assert_rejected(late.map(|_| ()), "SASL_AUTHENTICATION_FAILED");

@@ -1,16 +1,20 @@
 //! The SCRAM credential APIs and `ringlog format --add-scram`. `sasl` tests logging in, and `acls`
 //! a cluster.
 
+use std::num::NonZeroU32;
 use std::path::Path;
 use std::process::Output;
 
+use aws_lc_rs::{digest, hmac};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest, SaslAuthenticateRequest,
 };
 use nix::sys::signal::Signal;
 use ringlog::server::authorization::Resource;
@@ -21,6 +25,7 @@ use crate::process::{BrokerProcess, start_in_vain};
 use crate::program::ringlog;
 use crate::security::acls::{self, AUTHORIZER};
 use crate::security::client_quotas::{self, PRODUCE};
+use crate::security::listeners;
 use crate::storage::formats::{copy, copy_of};
 use crate::topics::text;
 use crate::wire::Wire;
@@ -30,6 +35,7 @@ pub(crate) const SHA_512: i8 = 2;
 
 /// The salt of every credential that [`set`] creates.
 pub(crate) const SALT: &str = "a-salt-to-look-for";
+pub(super) const SALTED_PASSWORD: [u8; 32] = [7; 32];
 
 const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
 const RESOURCE_NOT_FOUND: i16 = 91;
@@ -45,7 +51,7 @@ fn upsertion(user: &str, mechanism: i8) -> ScramCredentialUpsertion {
         .with_mechanism(mechanism)
         .with_iterations(4096)
         .with_salt(Bytes::from_static(SALT.as_bytes()))
-        .with_salted_password(Bytes::from(vec![7; 32]))
+        .with_salted_password(Bytes::from_static(&SALTED_PASSWORD))
 }
 
 /// Returns each user's error code, in the order of their names.
@@ -68,6 +74,42 @@ fn alter(
 
 pub(crate) fn set(wire: &mut Wire, user: &str, mechanism: i8) -> i16 {
     alter(wire, &[], &[upsertion(user, mechanism)])[0]
+}
+
+/// Sets another password than [`set`] does.
+pub(super) fn change(wire: &mut Wire, user: &str, mechanism: i8) -> i16 {
+    let changed = upsertion(user, mechanism).with_salted_password(vec![8; 32].into());
+    alter(wire, &[], &[changed])[0]
+}
+
+/// Logs in with SCRAM-SHA-256 (RFC 5802), and returns the session's lifetime. `first` is the bare
+/// client-first message, and `salted_password` gets the salt and the iteration count.
+pub(super) fn log_in(
+    wire: &mut Wire,
+    first: &str,
+    salted_password: impl FnOnce(&[u8], NonZeroU32) -> [u8; 32],
+) -> Option<i64> {
+    assert_eq!(listeners::handshake(wire, 1, "SCRAM-SHA-256"), 0);
+    let mut send = |message: String| {
+        let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
+        let sent = wire.send(2, &request);
+        wire.try_receive(sent).filter(|it| it.error_code == 0)
+    };
+    let challenge = send(format!("n,,{first}"))?.auth_bytes;
+    let challenge = str::from_utf8(&challenge).unwrap();
+    let fields: Vec<&str> = challenge.split(',').map(|it| &it[2..]).collect();
+    let salt = STANDARD.decode(fields[1]).unwrap();
+    let salted = salted_password(&salt, fields[2].parse().unwrap());
+    let sign = |key: &[u8], data: &str| {
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), data.as_bytes())
+    };
+    let client_key = sign(&salted, "Client Key");
+    let stored_key = digest::digest(&digest::SHA256, client_key.as_ref());
+    let last = format!("c=biws,r={}", fields[0]);
+    let signature = sign(stored_key.as_ref(), &format!("{first},{challenge},{last}"));
+    let pairs = client_key.as_ref().iter().zip(signature.as_ref());
+    let proof: Vec<u8> = pairs.map(|(a, b)| a ^ b).collect();
+    Some(send(format!("{last},p={}", STANDARD.encode(proof)))?.session_lifetime_ms)
 }
 
 pub(crate) fn delete(wire: &mut Wire, user: &str, mechanism: i8) -> i16 {

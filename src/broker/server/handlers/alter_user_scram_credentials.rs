@@ -2,7 +2,11 @@
 //!
 //! It requires ALTER on the cluster. As in Kafka, a request may name each user once, and a
 //! credential has 4,096 to 16,384 iterations. The broker stores keys derived from the salted
-//! password. Open connections stay authenticated until they re-authenticate.
+//! password.
+//!
+//! Unlike in Kafka, deleting a credential closes its connections, and deleting a user's last one
+//! removes the user's delegation tokens. Deleting a credential with which brokers log in to each
+//! other gets POLICY_VIOLATION.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -14,7 +18,9 @@ use ringlog_base::protocol::messages::{
 };
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_base::types::KafkaErrorCode;
+use ringlog_control::controller::Controller;
 use ringlog_machines::metadata::SecurityRecord;
+use ringlog_settings::security::listener::inter_broker_credential;
 use ringlog_settings::security::scram::{
     ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism,
 };
@@ -38,9 +44,14 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     Ok(Box::pin(async move {
         let authorized = call.authorize_on_cluster(AclOperation::Alter);
         let changes = by_user(&request);
+        // The active controller may not know this broker's credential.
+        let own = inter_broker_credential(&call.node.config);
         let records = changes.iter().map(|(user, change)| {
             authorized.clone()?;
-            Ok(vec![validate(user, change)?])
+            let records = vec![validate(user, change)?];
+            Controller::check_broker_credentials(&records, own.as_slice())
+                .map_err(|(code, message)| Rejection::new(code, message))?;
+            Ok(records)
         });
         let outcomes = call.change_security(records.collect(), false).await?;
         let pairs = changes.iter().zip(&outcomes);

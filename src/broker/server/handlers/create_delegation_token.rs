@@ -132,5 +132,14 @@ async fn create(
     });
     let hmac = tokens.key.hmac(&token.id);
     let request = change_of(vec![SecurityRecord::Token(Arc::clone(&token))]);
-    Ok(call.change_token(request).await?.map(|()| (token, hmac)))
+    let created = call.change_token(request).await?;
+    // The controller may have deleted the client's user, with its tokens, just before this change.
+    if created.is_ok() && call.has_deleted_credential() {
+        let removal = change_of(vec![SecurityRecord::RemoveToken(token.id.clone())]);
+        let removed = call.change_token(removal).await?;
+        return Ok(removed.and(Err(
+            KafkaErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED.into()
+        )));
+    }
+    Ok(created.map(|()| (token, hmac)))
 }

@@ -18,6 +18,7 @@ use futures_lite::future;
 use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_runtime::io::{DetachedConnection, Mailbox, Reader};
+use ringlog_settings::security::sasl::StoredLogin;
 
 use super::affinity::Affinity;
 use super::balancer::{Balancer, Board, Sampled, Weight};
@@ -112,6 +113,7 @@ pub(in crate::server) struct Departure {
 struct Moving {
     socket: DetachedConnection,
     session: DetachedSession,
+    login: Option<StoredLogin>,
     frames: FrameBuffer,
     affinity: Affinity,
     weight: Weight,
@@ -234,6 +236,7 @@ fn depart(node: &Node, departure: Departure, source: Source) -> ControlFlow<(), 
     mover.routes.arrivals[to.index()].put(Moving {
         socket,
         session: connection.session.detach(),
+        login: connection.login,
         frames: connection.frames,
         affinity: connection.affinity,
         weight: connection.weight,
@@ -257,6 +260,7 @@ pub(in crate::server) async fn receive(node: &Rc<Node>) {
         };
         let connection = Connection {
             session: Rc::new(moving.session.attach()),
+            login: moving.login,
             halves,
             frames: moving.frames,
             affinity: moving.affinity,

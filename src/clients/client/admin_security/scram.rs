@@ -161,8 +161,9 @@ impl Admin {
         check_altered(&results, user, mechanism)
     }
 
-    /// Deletes a user's credential for one mechanism. Open connections stay authenticated until
-    /// they must re-authenticate. Fails with [`SecurityAdminError::NotFound`] if there is none.
+    /// Deletes a user's credential for one mechanism. Ringlog closes its connections, and revokes
+    /// the user's delegation tokens with the last one. Fails with [`SecurityAdminError::NotFound`]
+    /// if there is none.
     pub async fn delete_scram_credential(
         &self,
         user: &str,

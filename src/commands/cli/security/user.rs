@@ -32,7 +32,7 @@ enum Action {
     /// Create a user or change its password, which is read from a prompt, standard input or a file
     #[command(visible_alias = "add")]
     Set(SetArgs),
-    /// Delete the SCRAM credentials of users; their ACLs and quotas remain
+    /// Delete users' SCRAM credentials, connections and delegation tokens; ACLs and quotas remain
     Delete(DeleteArgs),
 }
 

@@ -32,6 +32,12 @@ impl SecurityState {
             && self.tokens.is_empty()
     }
 
+    /// Returns whether no credential or token has changed since `other`, without comparing them.
+    pub fn shares_logins_with(&self, other: &SecurityState) -> bool {
+        Arc::ptr_eq(&self.credentials, &other.credentials)
+            && Arc::ptr_eq(&self.tokens, &other.tokens)
+    }
+
     pub(crate) fn credential(
         &self,
         mechanism: ScramMechanism,

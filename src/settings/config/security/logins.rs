@@ -11,7 +11,7 @@ use crate::config::cluster::ClusterConfig;
 use crate::config::jaas::{self, JaasFile, JavaOptions, LoginModule};
 use crate::config::{Host, Secret, SecurityProtocol, Settings};
 
-pub(in crate::config) const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
+pub(crate) const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 pub(in crate::config) const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 
 /// The part of a JAAS file for one mechanism of one listener.

@@ -11,6 +11,7 @@ use super::token_source::TokenSource;
 use super::{oauth, plain};
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
+use crate::security::scram::CredentialId;
 
 /// A mechanism and its credentials. Clones share the cached token, tickets or salted password.
 #[derive(Clone)]
@@ -65,6 +66,17 @@ impl SaslClient {
             Login::Plain(_) => Mechanism::Plain.name(),
             Login::Scram(login) => login.mechanism.name(),
             Login::OAuthBearer(_) => Mechanism::OAuthBearer.name(),
+        }
+    }
+
+    /// Returns the SCRAM credential that the cluster must store for this client.
+    pub(crate) fn scram_credential(&self) -> Option<CredentialId> {
+        match &self.login {
+            Login::Scram(login) if !login.is_delegation_token => Some(CredentialId {
+                user: login.user.clone(),
+                mechanism: login.mechanism,
+            }),
+            _ => None,
         }
     }
 

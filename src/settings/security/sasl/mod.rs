@@ -28,4 +28,5 @@ pub use client::{ClientExchange, SaslClient};
 pub(crate) use fuzzing::fuzz;
 pub use kerberos::{RenewalClaim, export_krb5_config};
 pub use outcome::{LoginError, Rejection, Step};
+pub use scram_exchange::StoredLogin;
 pub use server::{SaslServer, ServerExchange};

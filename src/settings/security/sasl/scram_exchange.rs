@@ -13,7 +13,7 @@ use super::scram_messages::{
 use crate::security::SecurityError;
 use crate::security::delegation::TokenLogin;
 use crate::security::scram::{
-    ITERATIONS_MIN, ScramCredential, ScramMechanism, random_salt, salted_password,
+    CredentialId, ITERATIONS_MIN, ScramCredential, ScramMechanism, random_salt, salted_password,
 };
 
 /// The most iterations that a broker can make the client compute: four times Kafka's limit.
@@ -34,6 +34,15 @@ fn xor(left: &[u8], right: &[u8]) -> Vec<u8> {
 /// Looks up a delegation token by its ID.
 pub(super) type Tokens<'a> = &'a dyn Fn(ScramMechanism, &str) -> Option<TokenLogin>;
 
+/// The entry of the metadata with which a client logs in. It has no `Debug`, because a token's ID
+/// must not reach a log.
+#[derive(Clone)]
+pub enum StoredLogin {
+    Credential(CredentialId),
+    /// A delegation token, by its ID.
+    Token(String),
+}
+
 /// The broker's state between its challenge and the client's proof.
 pub(super) struct Challenged {
     mechanism: ScramMechanism,
@@ -41,6 +50,7 @@ pub(super) struct Challenged {
     user: String,
     /// Set for a delegation token.
     pub(super) expires_at_ms: Option<i64>,
+    pub(super) login: StoredLogin,
     credential: ScramCredential,
     gs2_header: String,
     client_nonce: String,
@@ -86,10 +96,17 @@ impl Challenged {
         let nonce = format!("{}{server_nonce}", first.nonce);
         let salt = STANDARD.encode(&credential.salt);
         let challenge = format!("r={nonce},s={salt},i={}", credential.iterations);
+        let login = if first.is_delegation_token {
+            StoredLogin::Token(first.user.clone())
+        } else {
+            let user = user.clone();
+            StoredLogin::Credential(CredentialId { user, mechanism })
+        };
         let state = Challenged {
             mechanism,
             user,
             expires_at_ms,
+            login,
             credential,
             gs2_header: first.gs2_header.to_owned(),
             client_nonce: first.nonce.to_owned(),
@@ -140,7 +157,7 @@ impl Challenged {
 /// A client's user name and password.
 pub(super) struct ScramLogin {
     pub(super) mechanism: ScramMechanism,
-    user: String,
+    pub(super) user: String,
     password: String,
     /// The user name and the password are the ID and the HMAC of a delegation token.
     pub(super) is_delegation_token: bool,

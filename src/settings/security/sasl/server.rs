@@ -7,7 +7,7 @@ use super::mechanism::{Mechanism, SUPPORTED, Settings};
 use super::oauth::TokenValidator;
 use super::outcome::{Rejection, Step};
 use super::plain::PlainUsers;
-use super::scram_exchange::{Challenged, Tokens, random_nonce};
+use super::scram_exchange::{Challenged, StoredLogin, Tokens, random_nonce};
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
 use crate::security::scram::{ScramCredential, ScramMechanism};
@@ -136,6 +136,14 @@ impl ServerExchange {
     /// Returns whether the client logs in with a delegation token.
     pub fn has_delegation_token(&self) -> bool {
         self.has_delegation_token
+    }
+
+    /// Returns the credential or token that a SCRAM client has been challenged to prove.
+    pub fn challenged_login(&self) -> Option<&StoredLogin> {
+        match &self.state {
+            State::Challenged(state) => Some(&state.login),
+            _ => None,
+        }
     }
 
     /// As [`ServerExchange::step`], where SCRAM also accepts the delegation tokens of `tokens`.

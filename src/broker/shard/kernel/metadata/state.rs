@@ -173,6 +173,11 @@ impl Shard {
         use_image(&self.core.metadata.image.borrow())
     }
 
+    /// Completes when this shard has a new image, or is stopping.
+    pub(crate) async fn next_image(&self) {
+        self.core.replication.brokers.changed.notified().await;
+    }
+
     /// Calls `use_name` with the name of a topic, without copying it.
     pub(crate) fn with_topic_name<T>(
         &self,
