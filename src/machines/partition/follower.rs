@@ -4,6 +4,8 @@
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset};
 use ringlog_formats::log_state::LogState;
 
+use super::gaps::{Continuity, LogPosition, has_committed_gap};
+
 /// The state of a replica while another broker leads the partition, or none does.
 ///
 /// **Invariant:** the high watermark covers only records that a leader has committed and that this
@@ -17,6 +19,7 @@ pub struct Follower {
     high_watermark: Offset,
     /// From the last response in this leader epoch that found no divergence.
     leader_high_watermark: Offset,
+    continuity: Continuity,
 }
 
 impl Follower {
@@ -28,6 +31,7 @@ impl Follower {
             is_in_sync: false,
             high_watermark,
             leader_high_watermark: high_watermark,
+            continuity: Continuity::Unknown,
         }
     }
 
@@ -68,6 +72,22 @@ impl Follower {
     /// The leader has confirmed that this log is a prefix of its own, and sent its high watermark.
     pub fn confirmed(&mut self, leader_high_watermark: Offset) {
         self.leader_high_watermark = self.leader_high_watermark.max(leader_high_watermark);
+    }
+
+    /// Returns whether the leader's `records` have a gap that may hide a tombstone, unless the log
+    /// is [recent](super::may_have_expired).
+    pub fn doubts_gap(&self, log: LogPosition, records: &[u8]) -> bool {
+        self.continuity_at(log) == Continuity::Unknown && has_committed_gap(log, records)
+    }
+
+    /// Records that the log takes the leader's next records.
+    pub fn will_append(&mut self, log: LogPosition) {
+        self.continuity = self.continuity_at(log);
+    }
+
+    fn continuity_at(&self, log: LogPosition) -> Continuity {
+        let known = self.continuity;
+        self.source.map_or(known, |leader| known.after(leader, log))
     }
 
     /// Raises the high watermark as far as the log is written. Returns whether it has moved.

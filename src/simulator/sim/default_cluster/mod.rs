@@ -18,4 +18,5 @@ mod rig;
 mod slow_links;
 mod slow_nodes;
 mod streams;
+mod tombstones;
 mod warnings;

@@ -32,7 +32,7 @@ pub(super) struct Filter {
     /// a new replica learns the epochs from the batches, and as a leader tells followers where to
     /// truncate.
     pub(super) epoch_starts: BTreeSet<Offset>,
-    /// See [`CleanRequest::now`](super::CleanRequest::now).
+    /// See [`CleanRequest::expiry_time`](super::CleanRequest::expiry_time).
     pub(super) now: Option<Timestamp>,
     /// The delete horizon for tombstones that have none yet.
     pub(super) new_horizon: Option<Timestamp>,

@@ -29,9 +29,18 @@ pub struct CleanRequest<'a> {
     /// `None` while deletion by time is paused. The pass then removes no tombstone or marker, sets
     /// no delete horizon, and considers no record older than `min.compaction.lag.ms`.
     pub now: Option<Timestamp>,
+    /// Another replica may still need the tombstones and markers, so none expires.
+    pub keeps_tombstones: bool,
     pub resources: &'a CleanerResources,
     /// Returns the broker's current settings, or `None` to cancel the pass.
     pub settings: &'a dyn Fn() -> Option<CleanerConfig>,
+}
+
+impl CleanRequest<'_> {
+    /// Returns the time with which delete horizons are compared, or `None` if none may pass.
+    pub(super) fn expiry_time(&self) -> Option<Timestamp> {
+        self.now.filter(|_| !self.keeps_tombstones)
+    }
 }
 
 impl LogInner {

@@ -99,7 +99,7 @@ fn new_filter(
         epoch_starts: epoch_starts
             .filter(|it| *it > state.log_start_offset)
             .collect(),
-        now: request.now,
+        now: request.expiry_time(),
         new_horizon: (request.now)
             .map(|now| (now + waited_ms).saturating_add(request.config.delete_retention_ms)),
         keeps_first_values: job.breaks(BrokenCleaning::KeepsFirstValues),

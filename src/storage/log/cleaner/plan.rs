@@ -46,9 +46,10 @@ pub(super) async fn plan(job: &Job<'_>) -> Result<Option<Plan>, LogError> {
             || ratio > job.request.config.min_dirty_ratio
             || is_overdue(job, &dirty[0], first_dirty, now).await?
     };
+    let has_expired = |it: &Rc<Segment>| has_expired_tombstones(it, job.request.expiry_time());
     let dirty_end = match dirty.last() {
         Some(last) if is_due => last.end_offset.get(),
-        _ if segments.iter().any(|it| has_expired_tombstones(it, now)) => first_dirty,
+        _ if segments.iter().any(has_expired) => first_dirty,
         _ => return Ok(None),
     };
     Ok(Some(Plan {

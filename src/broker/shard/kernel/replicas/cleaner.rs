@@ -76,7 +76,7 @@ impl Cleaner {
         self.failures.borrow_mut().remove(partition);
     }
 
-    fn topic(&self, id: TopicId) -> Option<CompactionConfig> {
+    pub(in crate::shard) fn topic(&self, id: TopicId) -> Option<CompactionConfig> {
         self.topics.borrow().get(&id).copied()
     }
 
@@ -151,6 +151,14 @@ fn compacted_replicas(core: &Core) -> Vec<Rc<Replica>> {
     replicas
 }
 
+/// Returns whether all replicas are in the ISR, and so have every committed tombstone and marker.
+/// A replica that missed one would keep deleted values, or take aborted records for committed.
+fn is_fully_replicated(core: &Core, partition: TopicIdPartition) -> bool {
+    let image = core.image();
+    let state = image.partition(partition);
+    state.is_some_and(|it| it.replicas.iter().all(|id| it.isr.contains(id)))
+}
+
 async fn clean(core: &Core, replica: &Replica) -> Option<CleanReport> {
     let (cleaner, id, began) = (&core.cleaner, replica.partition(), core.reactor.now());
     let failure = cleaner.failures.borrow().get(&id).copied();
@@ -158,12 +166,18 @@ async fn clean(core: &Core, replica: &Replica) -> Option<CleanReport> {
         return None;
     }
     let config = cleaner.topic(id.topic_id)?;
-    // A pass ends when its topic's settings change, because it may no longer be allowed.
-    let is_wanted = || cleaner.is_enabled() && cleaner.topic(id.topic_id) == Some(config);
+    let keeps_tombstones = !is_fully_replicated(core, id);
+    // A pass ends when its topic's settings or ISR change, because it may no longer be allowed.
+    let is_wanted = || {
+        cleaner.is_enabled()
+            && cleaner.topic(id.topic_id) == Some(config)
+            && (keeps_tombstones || is_fully_replicated(core, id))
+    };
     let request = CleanRequest {
         config,
         stable_end: replica.read_bound(Isolation::ReadCommitted),
         now: core.expiry_time(),
+        keeps_tombstones,
         resources: &cleaner.resources,
         settings: &|| is_wanted().then(|| cleaner.config.get()),
     };

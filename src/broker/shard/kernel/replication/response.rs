@@ -12,7 +12,7 @@ use ringlog_base::protocol::replication_stream::PushedOffsets;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset};
 use ringlog_clients::client::replica_session::Position;
 use ringlog_formats::log_state::ProducerState;
-use ringlog_machines::partition::truncation_point;
+use ringlog_machines::partition::{LogPosition, may_have_expired, truncation_point};
 use ringlog_storage::log::{LogError, ReplicateError};
 
 use super::fetcher::Followed;
@@ -149,7 +149,51 @@ async fn change_log(
         let producers = ProducerState::default();
         return Box::pin(restart_at_leader(replica, position.offset, producers)).await;
     }
+    let follower = replica.state.role.follower();
+    if follower.is_some_and(|it| it.doubts_gap(log_position(replica, offsets), &records))
+        && Box::pin(restart_if_outdated(core, replica, position)).await?
+    {
+        return Ok(());
+    }
     extend(core, replica, position.leader_epoch, offsets, records).await
+}
+
+fn log_position(replica: &Replica, offsets: PushedOffsets) -> LogPosition {
+    LogPosition {
+        start: replica.log().state().log_start_offset,
+        end: offsets.from,
+        leader_high_watermark: offsets.high_watermark,
+    }
+}
+
+/// Empties a compacted log that is so old that its leader may have removed later tombstones or
+/// markers. Returns whether it did.
+async fn restart_if_outdated(
+    core: &Core,
+    replica: &Replica,
+    at: Position,
+) -> Result<bool, ApplyError> {
+    let Some(config) = core.cleaner.topic(replica.partition().topic_id) else {
+        return Ok(false);
+    };
+    let latest = replica.log().max_timestamp(at.offset).await?;
+    if !replica.state.role.follows_in(at.leader_epoch) {
+        return Err(ApplyError::LeaderChanged);
+    }
+    let now = core.reactor.wall_clock();
+    if !may_have_expired(
+        latest.map(|it| it.timestamp),
+        now,
+        config.delete_retention_ms,
+    ) {
+        return Ok(false);
+    }
+    logging::info!(partition = %replica.log().partition(), end = at.offset,
+        "copying the whole log again, because the leader may have removed tombstones or \
+         transaction markers that this replica lacks");
+    let start = replica.log().state().log_start_offset;
+    restart(replica, start, ProducerState::default()).await?;
+    Ok(true)
 }
 
 /// Appends fetched or pushed records to a log that is a prefix of the leader's, and takes the
@@ -164,6 +208,8 @@ pub(super) async fn extend(
     if offsets.from != replica.log().state().log_end_offset {
         return Err(ApplyError::Discontinuous(offsets.from));
     }
+    let position = log_position(replica, offsets);
+    replica.state.role.update(|it| it.will_append(position));
     // A full follower still takes the leader's log start, which frees space.
     let is_full = !records.is_empty() && !replica.log().admit(records.len());
     if !records.is_empty() && !is_full {

@@ -140,6 +140,7 @@ async fn clean_sharing(log: Log, resources: CleanerResources) -> CleanReport {
         config: EAGER,
         stable_end: log.durable_end(),
         now: Some(log.inner.reactor.wall_clock()),
+        keeps_tombstones: false,
         resources: &resources,
         settings: &|| Some(SHARED),
     };
@@ -177,6 +178,7 @@ fn a_pass_that_hangs_with_the_key_map_stops_no_other() {
             config: EAGER,
             stable_end: hung.durable_end(),
             now: None,
+            keeps_tombstones: false,
             resources: &resources,
             settings: &|| Some(if has_mapped() { slow } else { SHARED }),
         };

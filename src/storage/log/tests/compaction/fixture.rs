@@ -130,6 +130,7 @@ pub(in crate::log::tests) async fn clean_with(
         config,
         stable_end: log.durable_end(),
         now: Some(log.inner.reactor.wall_clock()),
+        keeps_tombstones: false,
         resources: &CleanerResources::new(1),
         settings: &|| Some(cleaner),
     };

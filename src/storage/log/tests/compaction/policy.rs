@@ -137,6 +137,7 @@ fn a_pass_without_a_trusted_time_removes_only_replaced_values() {
                 config,
                 stable_end: log.durable_end(),
                 now: None,
+                keeps_tombstones: false,
                 resources: &CleanerResources::new(1),
                 settings: &|| Some(CLEANER),
             };

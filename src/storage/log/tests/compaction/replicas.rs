@@ -355,6 +355,7 @@ fn retention_and_the_cleaner_stop_at_the_high_watermark() {
             config: EAGER,
             stable_end: 15,
             now: Some(reactor.wall_clock()),
+            keeps_tombstones: false,
             resources: &CleanerResources::new(1),
             settings: &|| Some(CLEANER),
         };

@@ -141,6 +141,7 @@ impl Life {
             config: EAGER,
             stable_end: self.stable_end(),
             now: Some(self.log.inner.reactor.wall_clock()),
+            keeps_tombstones: false,
             resources: &CleanerResources::new(1),
             settings: &|| Some(cleaner),
         };
