@@ -205,7 +205,11 @@ impl GroupCoordinator {
         };
         self.cleanup
             .apply(&mut entry.version, &mut entry.group, &mut context);
+        let was_empty = entry.group.membership.is_empty();
         let result = step(&mut entry.group, &mut context);
+        if !was_empty && entry.group.membership.is_empty() {
+            entry.group.became_empty(&mut context);
+        }
         entry.rebalance_count += context.rebalance_count;
         if context.is_resized {
             context

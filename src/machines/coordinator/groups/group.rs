@@ -212,7 +212,24 @@ impl Group {
         Ok(())
     }
 
+    /// Starts the offsets' retention time when the last member has left. A classic group stores
+    /// that time itself, but the records of the other types have no field for it.
+    pub(super) fn became_empty(&mut self, context: &mut Context<'_>) {
+        if matches!(
+            self.membership,
+            Membership::Consumer(_) | Membership::Streams(_)
+        ) {
+            // Expiry is no more precise than this.
+            let interval = context.settings().offsets_retention_check_interval;
+            let time = context.now.wall.saturating_sub(interval.as_millis() as i64);
+            self.offsets.renew(context, time, |_| true);
+        }
+    }
+
     /// Deletes the offsets that have outlived `offsets.retention.minutes` (KIP-211, KIP-496).
+    ///
+    /// Those of subscribed topics are renewed after half of that time. Some clients never commit an
+    /// unchanged offset, which would otherwise expire during a restart of its only subscriber.
     pub(super) fn expire_offsets(&mut self, context: &mut Context<'_>) {
         if !context.now.may_expire {
             return;
@@ -233,18 +250,18 @@ impl Group {
             -1 => now.saturating_sub(committed.commit_timestamp.max(empty_since)) >= retention_ms,
             expire_timestamp => now >= expire_timestamp,
         };
+        let renewal_time = now.saturating_sub(retention_ms / 2);
+        let is_due = |it: &Committed| has_expired(it) || it.is_committed_by(renewal_time);
         // Decoding the subscriptions of a large classic group costs far more than this scan.
-        if !self
-            .offsets
-            .topics()
-            .any(|(_, it)| it.values().any(has_expired))
-        {
+        if !self.offsets.topics().any(|(_, it)| it.values().any(is_due)) {
             return;
         }
         let Some(subscribed) = self.membership.subscribed_topics() else {
             return;
         };
-        let rule = |topic: &str| (!subscribed.contains(topic.as_bytes())).then_some(&has_expired);
+        let is_subscribed = |topic: &str| subscribed.contains(topic.as_bytes());
+        self.offsets.renew(context, renewal_time, is_subscribed);
+        let rule = |topic: &str| (!is_subscribed(topic)).then_some(&has_expired);
         self.offsets.delete_settled_where(context, rule);
     }
 

@@ -11,7 +11,7 @@ use ringlog_base::types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId};
 use super::context::{Context, own};
 use super::limits::{OFFSET_SIZE, STRING_SIZE, TOPIC_OFFSETS_SIZE};
 use super::pending_offsets::PendingOffsets;
-use super::records::Subject;
+use super::records::{self, Subject};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Committed {
@@ -25,6 +25,13 @@ pub(super) struct Committed {
     pub(super) topic_id: TopicId,
     /// A mirror copied it; no client of this cluster committed it.
     pub(super) is_mirrored: bool,
+}
+
+impl Committed {
+    /// Returns whether its retention counts from a commit at or before `time`.
+    pub(super) fn is_committed_by(&self, time: Timestamp) -> bool {
+        self.expire_timestamp == -1 && self.commit_timestamp <= time
+    }
 }
 
 pub(super) type TopicOffsets = BTreeMap<i32, Committed>;
@@ -158,6 +165,27 @@ impl Offsets {
             let tombstone = Subject::Offset(topic, partition).tombstone(context.group_id);
             context.output.write(tombstone);
             context.output.allow_split();
+        }
+    }
+
+    /// Restarts the retention time of the offsets of the topics that `is_read` selects, if they
+    /// were committed by `time`. It skips partitions whose pending offsets a record would replace.
+    pub(super) fn renew(
+        &mut self,
+        context: &mut Context<'_>,
+        time: Timestamp,
+        is_read: impl Fn(&str) -> bool,
+    ) {
+        for (topic, offsets) in self.topics.iter_mut().filter(|it| is_read(it.0)) {
+            for (&partition, committed) in offsets {
+                if committed.is_committed_by(time) && !self.pending.contains(topic, partition) {
+                    committed.commit_timestamp = context.now.wall;
+                    let record =
+                        records::offset::encode(context.group_id, topic, partition, committed);
+                    context.output.write(record);
+                    context.output.allow_split();
+                }
+            }
         }
     }
 

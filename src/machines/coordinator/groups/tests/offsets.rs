@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ringlog_base::protocol::messages::LeaveGroupResponse;
+use ringlog_base::protocol::messages::{LeaveGroupResponse, TopicName};
 use ringlog_base::types::{KafkaErrorCode, TopicId};
 
 use super::harness::*;
@@ -47,6 +47,51 @@ fn subscribed_offsets_expire_only_after_the_group_has_become_empty() {
     assert_eq!(it.offset("t"), Some(1));
     it.pass(1000);
     assert_eq!(it.state(), "absent");
+}
+
+/// Lets time pass while a member of a consumer group sends heartbeats and commits nothing.
+fn stay(it: &mut Harness, id: &str, epoch: i32, time_ms: i32) {
+    for _ in 0..time_ms / 5000 {
+        it.pass(5000);
+        it.beat(beat(id, epoch, &[0, 1, 2, 3])).unwrap();
+    }
+}
+
+#[test]
+fn offsets_of_a_consumer_group_expire_only_after_it_has_become_empty() {
+    for is_leaving in [true, false] {
+        let mut it = Harness::new(&RETENTION);
+        let (epoch, _) = it.beat(beat("a", 0, &[])).unwrap();
+        it.commit(commit("a", epoch, "t", 1)).unwrap();
+        stay(&mut it, "a", epoch, 100_000);
+        if is_leaving {
+            it.beat(beat("a", -1, &[])).unwrap();
+        } else {
+            it.pass(45_100);
+        }
+        assert_eq!(it.state(), "consumer Empty");
+        it.restart();
+        it.pass(58_000);
+        assert_eq!(it.offset("t"), Some(1));
+        it.pass(3000);
+        assert_eq!(it.state(), "absent");
+    }
+}
+
+#[test]
+fn offsets_outlast_a_restart_of_the_only_member_that_reads_their_topic() {
+    let mut it = Harness::new(&RETENTION);
+    it.create_topic("other", TopicId([2; 16]), 1);
+    let (epoch, _) = it.beat(beat("a", 0, &[])).unwrap();
+    it.commit(commit("a", epoch, "t", 1)).unwrap();
+    stay(&mut it, "a", epoch, 100_000);
+    let other = Some(vec![TopicName(text("other"))]);
+    it.beat(beat("b", 0, &[]).with_subscribed_topic_names(other))
+        .unwrap();
+    it.beat(beat("a", -1, &[])).unwrap();
+    it.restart();
+    it.pass(29_000);
+    assert_eq!(it.offset("t"), Some(1));
 }
 
 #[test]
