@@ -176,6 +176,26 @@ fn writes_after_a_reflinked_backup_are_durable() {
 }
 
 #[test]
+fn a_checkpoint_after_a_reflinked_copy_of_a_running_broker_is_durable() {
+    let Some(disk) = SmallDisk::xfs(4096) else {
+        return;
+    };
+    let data = disk.path().join("data");
+    let mut broker = BrokerProcess::start(&data, NO_JOURNAL);
+    let topic = create(&mut broker.connect(), "t", 1, &[]);
+    append(&broker, &topic, &mut Vec::new());
+    let delete_before = |offset| delete_records_in(&mut broker.connect(), 2, "t", 0, offset);
+    assert_eq!(delete_before(2), (0, 2));
+    back_up(&data);
+    assert!(runs(Command::new("sync").arg("-f").arg(&data)));
+    assert_eq!(delete_before(7), (0, 7));
+    broker.kill();
+    disk.lose_memory();
+    let broker = BrokerProcess::start(&data, NO_JOURNAL);
+    assert_eq!(start_offset(&mut broker.connect(), &topic, 0), 7);
+}
+
+#[test]
 fn writes_after_a_reflinked_backup_are_durable_with_large_blocks() {
     if let Some(disk) = SmallDisk::xfs(16384) {
         check_durable_after(&disk, NO_JOURNAL, back_up);

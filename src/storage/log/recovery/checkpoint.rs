@@ -52,7 +52,7 @@ pub(in crate::log) async fn promise_gaps(log: &Rc<LogInner>, end: Offset) -> Res
 /// A log's checkpoint file. It is locked while the log is open.
 pub(in crate::log) struct CheckpointFile {
     file: RefCell<Option<File>>,
-    /// The file is known to share no blocks. An existing file may share them with a copy of the log
+    /// The file shared no blocks after its last write. It may share them with a copy of the log
     /// directory, and a write then allocates new ones (rule 5).
     has_own_blocks: Cell<bool>,
     slot_size: Cell<usize>,
@@ -532,9 +532,7 @@ pub(in crate::log) async fn write_slot(
     let file = own.file.borrow().clone();
     let file = file.expect("an open log has its checkpoint");
     if !own.has_own_blocks.get() {
-        let is_own =
-            !log.directory.flushes_by_device() || file.has_own_blocks().await.unwrap_or(false);
-        own.has_own_blocks.set(is_own);
+        own.has_own_blocks.set(has_own_blocks(log, &file).await);
     }
     // A backup made of hard links shares this file.
     let is_copied = !own.has_own_blocks.get() || !file.has_one_name().unwrap_or(false);
@@ -545,7 +543,13 @@ pub(in crate::log) async fn write_slot(
         let position = (slot * own.slot_size.get()) as u64;
         let written = write_padded(log, &file, &bytes, position).await;
         written.map_err(failed)?;
-        make_durable(&log.directory, &file).await?;
+        // If the file was copied since the last check, the other slot is still shared.
+        own.has_own_blocks.set(has_own_blocks(log, &file).await);
+        if own.has_own_blocks.get() {
+            make_durable(&log.directory, &file).await?;
+        } else {
+            sync(&file).await?;
+        }
         // If another flush failed meanwhile, this slot may not be durable.
         log.directory.check_works()?;
         own.next_slot.set(1 - slot);
@@ -555,6 +559,11 @@ pub(in crate::log) async fn write_slot(
     let mut state = log.state.borrow_mut();
     state.raise_log_start(checkpoint.state.log_start_offset);
     Ok(())
+}
+
+/// Returns false if the file may share blocks, and that matters for its flushes.
+async fn has_own_blocks(log: &LogInner, file: &File) -> bool {
+    !log.directory.flushes_by_device() || file.has_own_blocks().await.unwrap_or(false)
 }
 
 /// Makes the writes to a checkpoint file durable. Its blocks and size have been durable since its
@@ -570,6 +579,10 @@ pub(in crate::log) async fn make_durable(
     if directory.flushes_by_device() && file.allows_shared_flush() {
         return directory.flush_device().await;
     }
+    sync(file).await
+}
+
+async fn sync(file: &File) -> Result<(), LogError> {
     let synced = file.sync_data().await;
     synced.map_err(|error| LogError::flush(file.path(), error))
 }

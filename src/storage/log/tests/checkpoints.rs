@@ -1,5 +1,7 @@
 //! Checkpoints that say what the segments do not have.
 
+use std::cell::Cell;
+
 use ringlog_formats::log_state::RecoveryCheckpoint;
 use ringlog_runtime::io::sim::DiskFault;
 use ringlog_runtime::io::{IoClass, OpenOptions};
@@ -193,6 +195,36 @@ fn a_copy_of_a_stopped_log_takes_nothing_from_the_log() {
             let state = log.state();
             assert_eq!(state.log_end_offset, 11, "seed {seed}");
             assert_eq!(state.log_start_offset, 7, "seed {seed}: deleted records");
+        });
+    }
+}
+
+#[test]
+fn a_copy_of_a_running_log_takes_nothing_from_the_log() {
+    for seed in 0..10 {
+        let sim = simulation(seed);
+        let is_paused = Rc::new(Cell::new(false));
+        let paused = Rc::clone(&is_paused);
+        let process = sim.start(MachineId::FIRST, 1, move |reactor| {
+            let is_paused = Rc::clone(&paused);
+            async move {
+                let (_directory, log) = open(&reactor, small_segments()).await;
+                append(&reactor, &log, 8).await;
+                log.raise_log_start(2).await.unwrap();
+                is_paused.set(true);
+                reactor.yield_now().await;
+                log.raise_log_start(7).await.unwrap();
+            }
+        });
+        sim.run_until(|_| is_paused.get());
+        sim.share_blocks(MachineId::FIRST, &log_path(CHECKPOINT_FILE))
+            .unwrap();
+        sim.run_until(|sim| sim.has_finished(process));
+        sim.lose_all_unflushed_data();
+        sim.power_cut(MachineId::FIRST);
+        run(&sim, move |reactor| async move {
+            let (_directory, log) = open(&reactor, small_segments()).await;
+            assert_eq!(log.state().log_start_offset, 7, "seed {seed}");
         });
     }
 }
