@@ -21,6 +21,7 @@ use ringlog_settings::config::{
 };
 
 use super::group_configs::CONFIGURED_GROUPS_MAX;
+use super::internal_topics::add_cleanup_settings;
 use super::machine::Controller;
 use super::request::{
     AlterConfigs, AlterResource, ConfigAlteration, ConfigChange, ConfigOperation,
@@ -110,6 +111,7 @@ impl Controller {
                 keep_restore_source(&resource.change, &current, &mut wanted)
                     .and_then(|()| self.check_tiered_topic(&target.name, &current, &wanted))
                     .map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
+                add_cleanup_settings(&target.name, &mut wanted);
                 self.count_disabling(&current, &mut wanted);
                 (target, current, wanted)
             }

@@ -7,6 +7,7 @@ use ringlog_machines::metadata::{MetadataRecord, TopicImage};
 
 use super::create_topics::RECORDS_PER_REQUEST_MAX;
 use super::directories::DirectoryPlacer;
+use super::internal_topics::check_may_grow;
 use super::machine::Controller;
 use super::placement::{Placement, Refusal};
 use super::request::{
@@ -34,6 +35,7 @@ impl Controller {
         for topic in topics {
             let present = self.image.topic_by_name(&topic.name);
             let grown = present.map(|present| {
+                check_may_grow(&topic.name)?;
                 self.check_not_mirrored(present)?;
                 self.grow(&topic, present, &mut records, &mut placer)
             });

@@ -10,6 +10,7 @@ use ringlog_machines::metadata::{
 };
 
 use super::directories::DirectoryPlacer;
+use super::internal_topics::add_cleanup_settings;
 use super::machine::Controller;
 use super::placement::{Placement, Refusal};
 use super::request::{BaseDecision, ControllerResponse, CreateTopics, NewTopic, TopicCreation};
@@ -125,17 +126,10 @@ impl Controller {
         topic.partition_count = number("num.partitions") as i32;
         let segment_size = number("segment.bytes").max(SEGMENT_SIZE_MIN);
         let mut configs = vec![("segment.bytes", segment_size.to_string())];
-        let (policy, compression) = match topic.name.as_str() {
-            TRANSACTION_STATE_TOPIC => ("compact", "uncompressed"),
-            SHARE_GROUP_STATE_TOPIC => {
-                // The share coordinator prunes its log itself.
-                configs.push(("retention.ms", "-1".to_owned()));
-                configs.push(("retention.bytes", "-1".to_owned()));
-                ("delete", "producer")
-            }
-            _ => ("compact", "producer"),
+        let compression = match topic.name.as_str() {
+            TRANSACTION_STATE_TOPIC => "uncompressed",
+            _ => "producer",
         };
-        configs.push(("cleanup.policy", policy.to_owned()));
         configs.push(("compression.type", compression.to_owned()));
         if topic.name != GROUP_METADATA_TOPIC {
             // Not capped at the factor, which may be raised later. Leaders apply the cap.
@@ -181,7 +175,8 @@ impl Controller {
         placer: &mut DirectoryPlacer,
     ) -> Result<TopicCreation, Refusal> {
         self.check_name(&topic.name)?;
-        let configs = self.check_configs(topic)?;
+        let mut configs = self.check_configs(topic)?;
+        add_cleanup_settings(&topic.name, &mut configs);
         let placement = self.place(topic)?;
         self.check_restore(&configs, placement.len(), records)
             .map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;

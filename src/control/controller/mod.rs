@@ -26,6 +26,7 @@ mod create_topics;
 mod delete_topics;
 mod directories;
 mod group_configs;
+mod internal_topics;
 mod machine;
 mod mirror;
 mod placement;

@@ -37,6 +37,10 @@ PURPOSE = (
         "a feature of Ringlog's own: docs/upgrades.md",
     ),
     Difference(
+        rows("CreatePartitions", "__consumer_offsets"), r"0\.Results\.",
+        "groups would move to partitions that lack their offsets",
+    ),
+    Difference(
         "UpdateFeatures: a feature turned off", r"\d\.Error(Code|Message)",
         "Ringlog does not downgrade features",
     ),

@@ -479,3 +479,35 @@ fn values_that_no_answer_could_hold_are_refused() {
     let (_, message) = driven.operate((TOPIC, "t"), (&long, SET, Some("1")));
     assert!(message.expect("a refusal").len() < 2000);
 }
+
+#[test]
+fn an_internal_topic_does_not_fall_back_to_the_default_retention() {
+    let compacted = [("cleanup.policy", "compact")];
+    let unlimited = [
+        ("cleanup.policy", "delete"),
+        ("retention.bytes", "-1"),
+        ("retention.ms", "-1"),
+    ];
+    let mut driven = Driven::new();
+    for (name, expected) in [
+        ("__consumer_offsets", &compacted[..]),
+        ("__transaction_state", &compacted[..]),
+        ("__share_group_state", &unlimited[..]),
+    ] {
+        let expected = expected.iter().map(|it| (it.0.to_owned(), it.1.to_owned()));
+        let expected = Vec::from_iter(expected);
+        let resource = ConfigResource::topic(name);
+        driven.created(name);
+        assert_eq!(driven.set_of(&resource), expected, "created by a client");
+        let replaced = driven.alter(vec![replace(TOPIC, name, &[])]);
+        assert_eq!(replaced, [(KafkaErrorCode::NONE, None)]);
+        assert_eq!(driven.set_of(&resource), expected, "replaced");
+        driven.operate(
+            (TOPIC, name),
+            ("cleanup.policy", SET, Some("compact,delete")),
+        );
+        assert_eq!(driven.set_of(&resource)[0].1, "compact,delete");
+        driven.operate((TOPIC, name), ("cleanup.policy", DELETE, None));
+        assert_eq!(driven.set_of(&resource), expected, "deleted");
+    }
+}

@@ -258,3 +258,19 @@ fn new_partitions_of_a_topic_go_where_the_space_is() {
     );
     assert_eq!(driven.places("wide"), [1, 2, 1, 2, 3, 1, 2]);
 }
+
+#[test]
+fn internal_topics_keep_their_partition_count() {
+    let mut driven = Driven::new();
+    for name in [
+        "__consumer_offsets",
+        "__transaction_state",
+        "__share_group_state",
+    ] {
+        driven.created(name);
+        let (error, message) = driven.grow_one(grown(name, 2));
+        assert_eq!(error, KafkaErrorCode::POLICY_VIOLATION, "{name}");
+        assert!(message.unwrap().contains(name));
+        assert_eq!(driven.partition_count(name), 1);
+    }
+}

@@ -1,0 +1,41 @@
+//! Keeps changes of the coordinators' topics from losing their state.
+
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::metadata::{
+    GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC, is_internal_topic,
+};
+use ringlog_settings::config::Overrides;
+
+use super::placement::Refusal;
+
+/// Adds the cleanup settings that an internal topic needs, unless they are set. The broker's
+/// defaults would delete live state by its age.
+pub(super) fn add_cleanup_settings(topic: &str, overrides: &mut Overrides) {
+    let settings: &[(&str, &str)] = match topic {
+        GROUP_METADATA_TOPIC | TRANSACTION_STATE_TOPIC => &[("cleanup.policy", "compact")],
+        // The share coordinator prunes its log itself.
+        SHARE_GROUP_STATE_TOPIC => &[
+            ("cleanup.policy", "delete"),
+            ("retention.bytes", "-1"),
+            ("retention.ms", "-1"),
+        ],
+        _ => &[],
+    };
+    for &(key, value) in settings {
+        overrides
+            .entry(key.to_owned())
+            .or_insert_with(|| value.to_owned());
+    }
+}
+
+/// Rejects more partitions for an internal topic, because their count decides each coordinator.
+pub(super) fn check_may_grow(topic: &str) -> Result<(), Refusal> {
+    if !is_internal_topic(topic) {
+        return Ok(());
+    }
+    let message = format!(
+        "The partition count of the internal topic {topic} cannot change: groups and \
+         transactional IDs would move to partitions that lack their state."
+    );
+    Err(Refusal(KafkaErrorCode::POLICY_VIOLATION, message))
+}
