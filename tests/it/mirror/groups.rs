@@ -11,6 +11,7 @@ use super::control::{commit, committed, mirror_five, promote};
 use super::fixture::Pair;
 use super::proxy::Proxy;
 use crate::cluster_harness::wait_for;
+use crate::program::run_against;
 use crate::topics::{create, text, topic_name};
 
 #[test]
@@ -94,6 +95,20 @@ fn a_promotion_needs_a_waiver_for_each_group_that_would_skip_records() {
     let view = pair.wait_for("the report", |it| it["skipping_groups"][1] == "early");
     assert_eq!(view["phase"], "running");
     waiving("early --waive-group ahead").done();
+}
+
+#[test]
+fn a_promotion_needs_a_waiver_for_a_share_group_with_unfinished_records() {
+    let pair = Pair::start();
+    mirror_five(&pair);
+    for (group, offset) in [("busy", 2), ("drained", 5)] {
+        let reset = format!("group reset-offsets {group} --queue --topic t --to-offset {offset}");
+        run_against(&pair.source, &format!("{reset} --execute")).done();
+    }
+    pair.mirror("promote m --quiet-ms 0")
+        .failed("unfinished records: `busy` (t-0 from offset 2).");
+    pair.mirror("promote m --quiet-ms 0 --waive-group busy")
+        .done();
 }
 
 #[test]

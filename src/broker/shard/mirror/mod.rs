@@ -27,6 +27,7 @@ pub(super) mod restore;
 mod round;
 mod rules;
 mod settings;
+mod share_groups;
 mod source;
 mod source_groups;
 mod source_transactions;

@@ -16,7 +16,7 @@ use super::source::SourceError;
 use super::status::partition_view;
 
 /// The groups that a rejection names.
-const NAMED_GROUPS_MAX: usize = 20;
+pub(super) const NAMED_GROUPS_MAX: usize = 20;
 
 const OFFSETS_PENDING: &str = "the promotion waits until all groups' offsets are copied";
 
@@ -82,6 +82,7 @@ impl Followed {
                 "the settings have not followed since the restore",
             ));
         }
+        round.check_share_groups(waived_groups).await?;
         // Offsets are capped at the copy's end, so this holds only if the ends match afterwards.
         round.compare_groups(waived_groups).await?;
         let ends = round.confirmed_ends().await?;

@@ -58,6 +58,10 @@ macro_rules! listed_offsets {
     }};
 }
 
+pub(super) fn is_share_group(group: &ListedGroup) -> bool {
+    group.group_type.eq_ignore_ascii_case("share")
+}
+
 impl Round<'_> {
     pub(super) async fn read_groups(&mut self) -> SourceGroups {
         let mut found = SourceGroups::default();
@@ -78,16 +82,15 @@ impl Round<'_> {
         found
     }
 
-    /// Returns the groups that a broker coordinates, and whose offsets follow.
-    async fn list_groups(&self, node: NodeId) -> Result<Vec<ListedGroup>, SourceError> {
+    /// Returns the groups that a broker coordinates, and that the mirror's pattern selects.
+    pub(super) async fn list_groups(&self, node: NodeId) -> Result<Vec<ListedGroup>, SourceError> {
         let connection = self.source.connection(node).await?;
         let mut response = call(&connection, i16::MAX, &ListGroupsRequest::default()).await?;
         SourceError::check(response.error_code, || "ListGroups".into())?;
         let pattern = self.followed.groups.as_ref();
-        response.groups.retain(|group| {
-            !group.group_type.eq_ignore_ascii_case("share")
-                && pattern.is_none_or(|it| it.is_match(&group.group_id))
-        });
+        let is_selected =
+            |group: &ListedGroup| pattern.is_none_or(|it| it.is_match(&group.group_id));
+        response.groups.retain(is_selected);
         Ok(response.groups)
     }
 
@@ -96,7 +99,9 @@ impl Round<'_> {
         node: NodeId,
         found: &mut SourceGroups,
     ) -> Result<(), SourceError> {
-        for groups in self.list_groups(node).await?.chunks(GROUPS_PER_ROUND_TRIP) {
+        let mut listed = self.list_groups(node).await?;
+        listed.retain(|it| !is_share_group(it));
+        for groups in listed.chunks(GROUPS_PER_ROUND_TRIP) {
             let mut fetched = self.fetch_offsets(node, groups).await?;
             for group in groups {
                 let id = group.group_id.as_str();
