@@ -360,7 +360,22 @@ fn config_record(resource_type: u8, resource: &str, key: &str, value: &str) -> V
 /// Changes a copy of the sample, and what the refusal then says.
 type Refusal = (fn(&Path), &'static [&'static str]);
 
-const REFUSALS: [Refusal; 10] = [
+const REFUSALS: [Refusal; 11] = [
+    (
+        // The magic byte of a sealed segment's first batch.
+        |path| {
+            let log = path.join("compacted-0/00000000000000000044.log");
+            let mut bytes = std::fs::read(&log).unwrap();
+            bytes[16] = 1;
+            std::fs::write(log, bytes).unwrap();
+        },
+        &[
+            "partition compacted-0",
+            "00000000000000000044.log",
+            "message format 1",
+            "MirrorMaker",
+        ],
+    ),
     (
         |path| std::fs::remove_file(path.join(".kafka_cleanshutdown")).unwrap(),
         &["not shut down cleanly", "start Kafka on this directory"],

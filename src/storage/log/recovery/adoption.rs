@@ -18,6 +18,7 @@ use ringlog_formats::log_state::{
 use ringlog_runtime::io::{File, IoClass, OpenOptions, Reactor};
 
 use super::checkpoint::{CHECKPOINT_FILE, file_contents};
+use super::remainder::MAGIC_END;
 use crate::log::LogError;
 use crate::log::index::entries::{NO_TIMESTAMP, SegmentIndex};
 use crate::log::open::PARTITION_METADATA;
@@ -61,7 +62,7 @@ struct Listing {
 }
 
 /// Returns the checkpoint for a log that ends at its recovery point and is valid to the last byte.
-/// Reads the end of the active segment and changes nothing.
+/// Reads the start of each segment and the end of the active one, and changes nothing.
 pub async fn examine(
     reactor: &Reactor,
     log: &KafkasLog,
@@ -77,6 +78,7 @@ pub async fn examine(
             log.topic_id
         )));
     }
+    check_formats(reactor, log, &listing).await?;
     let base_offset = *listing.segments.last().expect("a log has a segment");
     let (index, end_offset, segment_size) = read_active(reactor, log, base_offset).await?;
     if end_offset != log.recovery_point {
@@ -188,6 +190,33 @@ async fn read_text(reactor: &Reactor, path: &Path) -> Result<String, AdoptionErr
 async fn open(reactor: &Reactor, path: &Path) -> Result<File, LogError> {
     let opened = reactor.disk().open(path, OpenOptions::default()).await;
     opened.map_err(|error| LogError::io(path, error))
+}
+
+/// Rejects records from before Kafka 0.11, which Ringlog cannot read. A log's format only rises, so
+/// a segment has some if it begins with one.
+async fn check_formats(
+    reactor: &Reactor,
+    log: &KafkasLog,
+    listing: &Listing,
+) -> Result<(), AdoptionError> {
+    let ends = listing.segments[1..].iter().chain([&log.recovery_point]);
+    for (&base_offset, &end) in listing.segments.iter().zip(ends) {
+        if end <= log.log_start_offset {
+            continue;
+        }
+        let path = segment_path(&log.path, base_offset, extension::LOG);
+        let file = open(reactor, &path).await?;
+        let start = file.read_at(0, MAGIC_END, IoClass::Background).await;
+        let start = start.map_err(|error| LogError::io(&path, error))?;
+        if let Some(format @ (0 | 1)) = start.get(MAGIC_END - 1) {
+            return Err(unfit(format!(
+                "{} has records in message format {format}, which Ringlog cannot read; copy the \
+                 topic with MirrorMaker 2, or delete its records below offset {end} in Kafka",
+                path.file_name().unwrap_or_default().to_string_lossy()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the active segment's index as Kafka left it, its end offset and its size. The batches
