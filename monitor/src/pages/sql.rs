@@ -123,6 +123,7 @@ impl SqlPage<'_> {
         Some(self.cx.t(match result.limited_by? {
             Limit::ResultSize => "sql.more_rows",
             Limit::ScanBytes | Limit::ScanTime => "sql.partial",
+            Limit::LateRecords => "sql.late_records",
             Limit::ValueSize => return None,
         }))
     }

@@ -27,6 +27,9 @@ pub(crate) const QUERY_SIZE_MAX: usize = 8000;
 const SCAN_BYTES_MAX: u64 = 512 << 20;
 const SCAN_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// A query spends one part in this many of its limits before it gives up on backdated records.
+const EXACT_SCAN_DIVISOR: u32 = 10;
+
 /// After this, the query is interrupted.
 const QUERY_TIME_MAX: Duration = Duration::from_secs(15);
 
@@ -55,6 +58,8 @@ pub(crate) enum Limit {
     /// Only part of the topic was read.
     ScanBytes,
     ScanTime,
+    /// A partition's scan ended after many records beyond the upper time bound.
+    LateRecords,
     /// A record's key, value or headers were too large, and were read as NULL.
     ValueSize,
 }
@@ -155,7 +160,20 @@ impl Meter {
         } else if self.started.elapsed() >= SCAN_TIME_MAX {
             outcome.limited_by = Some(Limit::ScanTime);
         }
-        outcome.limited_by.is_none()
+        matches!(outcome.limited_by, None | Some(Limit::LateRecords))
+    }
+
+    /// Returns true, and marks the result as incomplete, once the query can no longer afford to
+    /// search for backdated records.
+    pub(super) fn gives_up_on_late_records(&self) -> bool {
+        let outcome = &mut self.state().0;
+        let is_spent = outcome.scanned_bytes
+            >= self.limits.scan_bytes / u64::from(EXACT_SCAN_DIVISOR)
+            || self.started.elapsed() >= self.limits.query_time / EXACT_SCAN_DIVISOR;
+        if is_spent {
+            outcome.limited_by.get_or_insert(Limit::LateRecords);
+        }
+        is_spent
     }
 
     pub(super) fn omit(&self, topic: &str, record: &Rendered) {
@@ -247,7 +265,10 @@ pub(super) fn execute(query: &str, limits: Limits, open: Open<'_>) -> Result<Out
         scanned_records: used.scanned_records,
         scanned_bytes: used.scanned_bytes,
         milliseconds: meter.started.elapsed().as_millis() as u64,
-        limited_by: used.limited_by.or(result.limited_by).or(omitted),
+        limited_by: match used.limited_by {
+            None | Some(Limit::LateRecords) => result.limited_by.or(used.limited_by).or(omitted),
+            scan_limit => scan_limit,
+        },
         oversized_records: used.oversized_records,
         undecoded_records: used.undecoded_records,
         ..result

@@ -41,7 +41,7 @@ const RAW_VALUE: c_int = 10;
 const DECODE_ERROR: c_int = 11;
 
 /// Timestamps need not rise with offsets, so one late record does not end a scan with an upper
-/// time bound. This many in a row end the scan of their partition.
+/// time bound. In a long scan, this many in a row end that of their partition.
 pub(super) const LATE_RECORDS_MAX: usize = 1000;
 
 /// What a table's cursors share.
@@ -148,7 +148,9 @@ impl Cursor {
                 };
             }
             let is_past = |index: &_| self.late_counts.get(index) >= Some(&LATE_RECORDS_MAX);
-            self.unread.retain(|index, _| !is_past(index));
+            self.unread.retain(|index, range| {
+                range.is_empty() || !is_past(index) || !self.topic.meter.gives_up_on_late_records()
+            });
             self.records = records.into();
         }
         Ok(())

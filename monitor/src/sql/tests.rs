@@ -18,7 +18,16 @@ const LIMITS: Limits = Limits {
     query_time: Duration::from_secs(600),
 };
 
+/// Allows a scan of a few thousand records.
+const SMALL_SCAN: Limits = Limits {
+    scan_bytes: 100_000,
+    ..LIMITS
+};
+
 const HUGE_OFFSET: Offset = 999_998;
+
+/// This record has the timestamp 0.
+const BACKDATED_OFFSET: Offset = 2000;
 
 /// Three partitions with this many records each.
 struct Fake(Offset);
@@ -29,7 +38,11 @@ fn record(partition: PartitionIndex, offset: Offset) -> Rendered {
         partition,
         offset,
         is_masked: false,
-        timestamp: offset * 1000 + if offset % 7 == 3 { 60_000 } else { 0 },
+        timestamp: match offset {
+            BACKDATED_OFFSET => 0,
+            _ if offset % 7 == 3 => offset * 1000 + 60_000,
+            _ => offset * 1000,
+        },
         key: Some(format!("k{}", offset % 2).into_bytes().into()),
         value: match offset {
             0 => None,
@@ -71,6 +84,7 @@ impl Source for Fake {
 fn run(query: &str, limits: Limits) -> Result<Outcome, SqlError> {
     execute(query, limits, &|name| match name {
         "t" | "a.b-c" | "page-views" | "a.b" | "1st" | "order" => Some(Box::new(Fake(100))),
+        "backdated" => Some(Box::new(Fake(BACKDATED_OFFSET + 1))),
         "large" => Some(Box::new(Fake(1_000_000))),
         _ => None,
     })
@@ -140,7 +154,7 @@ fn pushed_conditions_select_the_same_rows_as_unpushed_ones() {
 fn conditions_on_partition_offset_and_time_limit_the_scan() {
     let scanned = |condition: &str| {
         let query = format!("SELECT count(*) FROM large WHERE {condition}");
-        run(&query, LIMITS).unwrap().scanned_records
+        run(&query, SMALL_SCAN).unwrap().scanned_records
     };
     assert_eq!(
         scanned("partition IN (0, 2) AND offset BETWEEN 500 AND 509"),
@@ -151,6 +165,17 @@ fn conditions_on_partition_offset_and_time_limit_the_scan() {
     let zoned = "partition = 0 AND time BETWEEN '1970-01-01 09:00 +08:00' AND '1970-01-01T01:01Z'";
     assert!(scanned(zoned) < LATE_RECORDS_MAX as u64 + 200);
     assert_eq!(scanned("timestamp > 5 AND timestamp < 5"), 0);
+}
+
+#[test]
+fn an_upper_time_bound_finds_a_backdated_record_or_says_that_it_may_not() {
+    let query = "SELECT offset FROM backdated WHERE partition = 0 AND timestamp < 1000";
+    let outcome = run(query, LIMITS).unwrap();
+    assert_eq!(json!(outcome.rows), json!([[0], [BACKDATED_OFFSET]]));
+    assert_eq!(outcome.limited_by, None);
+    let outcome = run(query, SMALL_SCAN).unwrap();
+    assert_eq!(json!(outcome.rows), json!([[0]]));
+    assert_eq!(json!(outcome.limited_by), "late_records");
 }
 
 #[test]
