@@ -274,6 +274,12 @@ fn an_invalid_acl_or_filter_fails_alone() {
         (valid().with_principal(long.clone()), "1024 bytes"),
         (valid().with_resource_name(long.clone()), "1024 bytes"),
         (valid().with_host(long.clone()), "1024 bytes"),
+        (
+            valid()
+                .with_host(text("client.example.com"))
+                .with_permission_type(DENY),
+            "would deny nothing",
+        ),
         (valid().with_host(text("10.0.0.0/33")), "CIDR notation"),
         (valid().with_host(text("::ffff:0:0/96")), "IPv4 notation"),
     ] {

@@ -4,7 +4,10 @@
 //! response is sent once the ACLs are durable and this broker enforces them. An ACL with an unknown
 //! code or ANY gets INVALID_REQUEST, where Kafka may fail the whole request. Exceeding a
 //! limit on the number of ACLs gets POLICY_VIOLATION. A host with a `/` must be an address range
-//! (KIP-1276), which gets UNSUPPORTED_VERSION until an upgrade is finalized.
+//! (KIP-1276), which gets UNSUPPORTED_VERSION until an upgrade is finalized. Unlike in Kafka, a
+//! DENY ACL with a host name gets INVALID_REQUEST, because it matches no client.
+
+use std::net::IpAddr;
 
 use ringlog_base::protocol::CheckedBody;
 use ringlog_base::protocol::messages::create_acls_request::AclCreation;
@@ -91,11 +94,24 @@ fn validate(creation: &AclCreation) -> Checked<Acl> {
             "The host is empty. Use * for all hosts.",
         ));
     }
-    if let Some(Err(reason)) = AddressRange::parse(&acl.host) {
-        let message = format!("Invalid CIDR notation '{}': {reason}", acl.host);
-        return Err(Rejection::invalid(message));
+    match AddressRange::parse(&acl.host) {
+        Some(Err(reason)) => {
+            let message = format!("Invalid CIDR notation '{}': {reason}", acl.host);
+            Err(Rejection::invalid(message))
+        }
+        None if acl.permission == Permission::Deny && is_host_name(&acl.host) => {
+            Err(Rejection::invalid(format!(
+                "The ACL would deny nothing, because host names such as '{}' are not resolved. Use \
+                 an IP address or a range.",
+                acl.host
+            )))
+        }
+        _ => Ok(acl),
     }
-    Ok(acl)
+}
+
+fn is_host_name(host: &str) -> bool {
+    host != "*" && host.parse::<IpAddr>().is_err()
 }
 
 fn known<T>(field: &str, code: i8, from_code: fn(i8) -> Option<T>) -> Checked<T> {
