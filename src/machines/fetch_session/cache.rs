@@ -206,7 +206,8 @@ impl SessionCache {
     }
 
     /// Begins a request of `api_version`. A full or sessionless request is left unchanged, and
-    /// closes any session that it names. An incremental request updates its session.
+    /// closes any session that it names. An incremental request updates its session. Only the
+    /// sessions of `principal` exist for it.
     ///
     /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, or
     /// `FETCH_SESSION_TOPIC_ID_ERROR` if only one of the session and the request uses topic IDs.
@@ -214,22 +215,21 @@ impl SessionCache {
     pub fn begin_request(
         &mut self,
         now: Monotonic,
+        principal: &str,
         api_version: i16,
         request: &FetchRequest,
     ) -> Result<FetchContext, KafkaErrorCode> {
         let id = request.session_id;
-        match request.session_epoch {
-            FINAL_EPOCH => {
+        let entry = self.entry_of(principal, id);
+        if let FINAL_EPOCH | INITIAL_EPOCH = request.session_epoch {
+            if entry.is_some() {
                 self.remove(id);
-                return Ok(FetchContext::Sessionless);
             }
-            INITIAL_EPOCH => {
-                self.remove(id);
-                return Ok(FetchContext::Full);
-            }
-            _ => {}
+            return Ok(match request.session_epoch {
+                FINAL_EPOCH => FetchContext::Sessionless,
+                _ => FetchContext::Full,
+            });
         }
-        let entry = self.sessions.get(&id);
         let entry = entry.ok_or(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         let session = Rc::clone(&entry.session);
         let mut updated = session.borrow_mut();
@@ -269,6 +269,7 @@ impl SessionCache {
         &mut self,
         now: Monotonic,
         random: u64,
+        principal: &str,
         api_version: i16,
         topics: &[FetchTopic],
         answers: impl Iterator<Item = PartitionAnswer>,
@@ -277,7 +278,8 @@ impl SessionCache {
         if !topics.iter().all(may_exist) || !self.make_room(now, size) {
             return NO_SESSION;
         }
-        let session = FetchSession::new(topics, api_version >= TOPIC_ID_VERSION_MIN, answers);
+        let uses_topic_ids = api_version >= TOPIC_ID_VERSION_MIN;
+        let session = FetchSession::new(principal, topics, uses_topic_ids, answers);
         let id = self.free_id(random);
         self.insert(now, id, session);
         id
@@ -285,7 +287,8 @@ impl SessionCache {
 
     /// Removes a session for transfer to another shard. A request that is still using it fails at
     /// its end, as if another request had advanced the epoch.
-    pub fn give_away(&mut self, id: i32) -> Option<FetchSession> {
+    pub fn give_away(&mut self, principal: &str, id: i32) -> Option<FetchSession> {
+        self.entry_of(principal, id)?;
         let session = self.remove(id)?;
         let given = session.borrow().clone();
         session.borrow_mut().epoch = FINAL_EPOCH;
@@ -297,6 +300,11 @@ impl SessionCache {
         if !self.sessions.contains_key(&id) && self.make_room(now, session.partition_count()) {
             self.insert(now, id, session);
         }
+    }
+
+    fn entry_of(&self, principal: &str, id: i32) -> Option<&Entry> {
+        let entry = self.sessions.get(&id);
+        entry.filter(|it| it.session.borrow().owner == principal)
     }
 
     fn insert(&mut self, now: Monotonic, id: i32, session: FetchSession) {

@@ -52,6 +52,8 @@ pub struct PartitionAnswer {
 /// A session. Lives on the shard whose connection used it last.
 #[derive(Clone, Debug)]
 pub struct FetchSession {
+    /// The principal that opened it. No other may use or close it.
+    pub(super) owner: String,
     /// The epoch that the next request must have.
     pub(super) epoch: i32,
     /// Whether its requests name topics by id.
@@ -71,11 +73,13 @@ impl FetchSession {
     /// Creates a session from a full request and a response for each partition. If a partition is
     /// named twice, its last entry applies.
     pub(super) fn new(
+        owner: &str,
         topics: &[FetchTopic],
         uses_topic_ids: bool,
         mut answers: impl Iterator<Item = PartitionAnswer>,
     ) -> FetchSession {
         let mut session = FetchSession {
+            owner: owner.to_owned(),
             epoch: next_epoch(0),
             uses_topic_ids,
             partitions: Vec::new(),

@@ -5,6 +5,8 @@ use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicId};
 
 use super::*;
 
+const OWNER: &str = "User:alice";
+
 const BY_ID: i16 = 18;
 const BY_NAME: i16 = 12;
 
@@ -62,7 +64,7 @@ fn open(cache: &mut SessionCache, now: Monotonic, version: i16, partitions: &[(i
     let high_watermarks = vec![0; partitions.len()];
     let random = now.0 / 1_000_000_000 * 10 + partitions.len() as u64;
     let answers = quiet(&high_watermarks);
-    cache.open(now, random, version, &full.topics, answers)
+    cache.open(now, random, OWNER, version, &full.topics, answers)
 }
 
 fn incremental(
@@ -257,7 +259,7 @@ fn a_session_ends_when_it_is_closed_replaced_or_empty() {
 fn a_partition_that_is_named_twice_is_asked_for_as_it_was_last() {
     let mut cache = cache(1);
     let topics = vec![named(BY_ID, 1, &[(0, 1), (1, 2), (0, 3)])];
-    let id = cache.open(at(0), 0, BY_ID, &topics, quiet(&[7, 8, 9]));
+    let id = cache.open(at(0), 0, OWNER, BY_ID, &topics, quiet(&[7, 8, 9]));
     assert_eq!(cache.partition_count(), 2);
     let mut next = request(id, 1, Vec::new());
     let fetch = incremental(&mut cache, BY_ID, &mut next);
@@ -322,7 +324,7 @@ fn names_that_no_topic_can_have_are_not_kept() {
         named(BY_NAME, 1, &[(0, 0)]).with_topic(TopicName(name))
     };
     let mut cache = cache(3);
-    let mut open = |topic| cache.open(at(0), 1, BY_NAME, &[topic], quiet(&[-1]));
+    let mut open = |topic| cache.open(at(0), 1, OWNER, BY_NAME, &[topic], quiet(&[-1]));
     assert_eq!(open(of_size(250)), 0);
     let id = open(of_size(249));
     assert_ne!(id, 0);
@@ -343,7 +345,7 @@ fn a_session_moves_to_the_shard_that_uses_it() {
     let wanted = request(id, 2, Vec::new());
     assert!(there.lacks(&wanted) && !here.lacks(&wanted));
     // There is one slot there, and it is taken by a new session.
-    let moved = here.give_away(id).unwrap();
+    let moved = here.give_away(OWNER, id).unwrap();
     there.take_in(at(1), id, moved.clone());
     assert!(there.lacks(&wanted));
     there
@@ -354,7 +356,7 @@ fn a_session_moves_to_the_shard_that_uses_it() {
     assert_eq!(fetch.finish_all(quiet(&[0])), Ok(vec![false]));
     let overtaken = under_way.finish_all(quiet(&[0]));
     assert_eq!(overtaken, Err(KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH));
-    assert!(here.give_away(id).is_none());
+    assert!(here.give_away(OWNER, id).is_none());
 }
 
 impl SessionCache {
@@ -364,9 +366,11 @@ impl SessionCache {
         version: i16,
         request: &mut FetchRequest,
     ) -> Result<FetchContext, KafkaErrorCode> {
-        Ok(self
-            .begin_request(now, version, request)?
-            .with_all_partitions(request))
+        let context = self.begin_request(now, OWNER, version, request)?;
+        if let FetchContext::Incremental(fetch) = &context {
+            request.topics = fetch.topics(None, []);
+        }
+        Ok(context)
     }
 }
 

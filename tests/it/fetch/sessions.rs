@@ -7,6 +7,7 @@ use ringlog::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::records::batch;
+use crate::security::listeners;
 use crate::topics::{
     FETCH_VERSION, FetchOptions, Topic, code, create, fetch_request, partitions_of, produce,
     records_of, topic_name,
@@ -98,6 +99,25 @@ fn a_session_answers_only_for_what_has_changed() {
         let left = seen(wire.call(version, &within(version, (id, 6), &topic, &[(1, 1)])));
         assert_eq!(left, [(9, unknown, Vec::new())]);
     }
+}
+
+#[test]
+fn another_user_can_neither_use_nor_close_a_session() {
+    let broker = listeners::start(&["shards=2"]);
+    let mut owner = listeners::log_in(&broker, "alice");
+    let topic = create(&mut owner, "t", 1, &[]);
+    let id = open(&mut owner, BY_NAME, &topic, &[(0, 0)]);
+    // Connections go to the shard with the fewest, so these reach both.
+    let mut others = [(); 2].map(|()| listeners::log_in(&broker, "bob"));
+    for other in &mut others {
+        let used = other.call(BY_NAME, &within(BY_NAME, (id, 1), &topic, &[]));
+        assert_eq!(used.error_code, code(ErrorCode::FetchSessionIdNotFound));
+        for closing_epoch in [0, -1] {
+            other.call(BY_NAME, &within(BY_NAME, (id, closing_epoch), &topic, &[]));
+        }
+    }
+    let continued = owner.call(BY_NAME, &within(BY_NAME, (id, 1), &topic, &[]));
+    assert_eq!((continued.error_code, continued.session_id), (0, id));
 }
 
 #[test]

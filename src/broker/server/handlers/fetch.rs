@@ -82,7 +82,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let (shard, version) = (&call.node.shard, call.header.api_version);
         let is_follower = is_follower(&call, &request);
         let context = match shard
-            .begin_fetch_request(is_follower, version, &request)
+            .begin_fetch_request(is_follower, call.session.principal(), version, &request)
             .await
         {
             Ok(context) => context,
@@ -162,12 +162,9 @@ fn answer(
         FetchContext::Sessionless => (NO_SESSION, None),
         FetchContext::Full => {
             let shard = &call.node.shard;
-            let id = shard.open_session(
-                is_follower(call, &request),
-                version,
-                &request.topics,
-                answers,
-            );
+            let is_follower = is_follower(call, &request);
+            let owner = call.session.principal();
+            let id = shard.open_session(is_follower, owner, version, &request.topics, answers);
             (id, None)
         }
         FetchContext::Incremental(fetch) => match fetch.finish_request(answers.zip(slots)) {

@@ -7,10 +7,7 @@ use std::future::Future;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_base::protocol::messages::FetchRequest;
-use ringlog_base::protocol::messages::fetch_request::FetchTopic;
 use ringlog_base::types::{ErrorCode, Offset, ShardId};
-use ringlog_machines::fetch_session::{FetchContext, PartitionAnswer};
 use ringlog_machines::partition::Isolation;
 
 use super::query::{
@@ -115,31 +112,9 @@ impl Shard {
         }
     }
 
-    /// Creates a session from a completed full request, and returns its ID or 0.
-    pub fn open_fetch_session(
-        &self,
-        api_version: i16,
-        topics: &[FetchTopic],
-        answers: impl Iterator<Item = PartitionAnswer>,
-    ) -> i32 {
-        self.open_session(false, api_version, topics, answers)
-    }
-
     /// Closes a session for lack of memory.
     pub fn evict_fetch_session(&self, id: i32) {
         self.evict_session(false, id);
-    }
-
-    /// Begins a Fetch request, and moves its session to this shard if another one has it.
-    pub async fn begin_fetch(
-        &self,
-        api_version: i16,
-        request: &mut FetchRequest,
-    ) -> Result<FetchContext, ErrorCode> {
-        let context = self
-            .begin_fetch_request(false, api_version, request)
-            .await?;
-        Ok(context.with_all_partitions(request))
     }
 
     /// Reads partitions that one shard owns, up to the high watermark, as `read_uncommitted` does.

@@ -22,23 +22,25 @@ impl Shard {
     pub(crate) async fn begin_fetch_request(
         &self,
         is_follower: bool,
+        principal: &str,
         api_version: i16,
         request: &FetchRequest,
     ) -> Result<FetchContext, KafkaErrorCode> {
         let core = &self.core;
         let is_elsewhere = core.fetches.sessions(is_follower).borrow().lacks(request);
         if is_elsewhere {
-            self.bring_session(is_follower, request).await;
+            self.bring_session(is_follower, principal, request).await;
         }
         let now = core.reactor.now();
         let mut sessions = core.fetches.sessions(is_follower).borrow_mut();
-        sessions.begin_request(now, api_version, request)
+        sessions.begin_request(now, principal, api_version, request)
     }
 
     /// Creates a session from a completed full request, and returns its ID or 0.
     pub(crate) fn open_session(
         &self,
         is_follower: bool,
+        principal: &str,
         api_version: i16,
         topics: &[FetchTopic],
         answers: impl Iterator<Item = PartitionAnswer>,
@@ -46,7 +48,7 @@ impl Shard {
         let core = &self.core;
         let (now, random) = (core.reactor.now(), core.reactor.random());
         let mut sessions = core.fetches.sessions(is_follower).borrow_mut();
-        let id = sessions.open(now, random, api_version, topics, answers);
+        let id = sessions.open(now, random, principal, api_version, topics, answers);
         if id == 0 && !is_follower {
             core.session_declined();
         }
@@ -64,15 +66,17 @@ impl Shard {
 
     /// Moves a session here from the shard that has it. If the request closes the session, it is
     /// dropped instead.
-    async fn bring_session(&self, is_follower: bool, request: &FetchRequest) {
+    async fn bring_session(&self, is_follower: bool, principal: &str, request: &FetchRequest) {
         let id = request.session_id;
         let is_closed = matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH);
         let here = self.core.reactor.shard();
         let others = self.core.shard_ids().filter(|&shard| shard != here);
         let asked: Vec<_> = others
             .map(|shard| {
-                self.core
-                    .ask(shard, move |core, to| give(core, to, id, is_follower))
+                let principal = principal.to_owned();
+                self.core.ask(shard, move |core, to| {
+                    give(core, to, is_follower, &principal, id)
+                })
             })
             .collect();
         for reply in asked {
@@ -87,11 +91,17 @@ impl Shard {
     }
 }
 
-fn give(core: &Rc<Core>, to: ReplyTo<Option<FetchSession>>, id: i32, is_follower: bool) {
+fn give(
+    core: &Rc<Core>,
+    to: ReplyTo<Option<FetchSession>>,
+    is_follower: bool,
+    principal: &str,
+    id: i32,
+) {
     let session = core
         .fetches
         .sessions(is_follower)
         .borrow_mut()
-        .give_away(id);
+        .give_away(principal, id);
     core.answer(to, session);
 }
