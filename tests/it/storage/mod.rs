@@ -16,6 +16,7 @@ mod journal_folder;
 mod journal_samples;
 pub(crate) mod kafkas_directories;
 pub(crate) mod log_dir_moves;
+mod permissions;
 pub(crate) mod procedures;
 pub(crate) mod recycled;
 pub(crate) mod retention;

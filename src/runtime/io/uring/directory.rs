@@ -1,8 +1,9 @@
 //! Names and small files: blocking calls on the shard's pool.
 
 use std::ffi::OsString;
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{Error, ErrorKind, Read, Result, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
@@ -17,6 +18,18 @@ use crate::io::{Devices, DirEntry};
 /// The suffix of the temporary file that holds a file's new contents. The next replacement of the
 /// same file overwrites one that a crash has left.
 const ASIDE_SUFFIX: &str = ".tmp";
+
+/// The modes of new files and directories, before the umask. Other users get no access, because
+/// the logs hold records and credentials.
+const FILE_MODE: u32 = 0o660;
+const DIRECTORY_MODE: u32 = 0o770;
+
+/// Returns the options from which every file that holds data is opened.
+pub(super) fn file_options() -> OpenOptions {
+    let mut options = File::options();
+    options.mode(FILE_MODE);
+    options
+}
 
 /// A lock file, locked as long as this lives.
 pub struct UringFileLock {
@@ -37,8 +50,8 @@ impl Drop for UringFileLock {
 impl Handle {
     pub(in crate::io) async fn create_dir(&self, path: &Path) -> Result<()> {
         let path = path.to_owned();
-        let made = self.blocking(move || fs::create_dir(path)).await;
-        match made {
+        let create = move || DirBuilder::new().mode(DIRECTORY_MODE).create(path);
+        match self.blocking(create).await {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
             made => made,
         }
@@ -46,7 +59,15 @@ impl Handle {
 
     pub(in crate::io) async fn create_dir_all(&self, path: &Path) -> Result<()> {
         let path = path.to_owned();
-        self.blocking(move || fs::create_dir_all(path)).await
+        self.blocking(move || {
+            // Parents stay open, so that the directory can be given to another user.
+            if let Some(parent) = path.parent() {
+                fs::create_dir_all(parent)?;
+            }
+            let mut builder = DirBuilder::new();
+            builder.recursive(true).mode(DIRECTORY_MODE).create(path)
+        })
+        .await
     }
 
     pub(in crate::io) async fn remove_dir(&self, path: &Path) -> Result<()> {
@@ -231,7 +252,12 @@ fn replace(path: &Path, contents: &[u8], devices: &Devices) -> Result<()> {
     let mut aside = OsString::from(path);
     aside.push(ASIDE_SUFFIX);
     let aside = PathBuf::from(aside);
-    let mut file = File::create(&aside)?;
+    let mut options = file_options();
+    let mut file = options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(&aside)?;
     if let Err(error) = file.write_all(contents) {
         // On a full disk the partial file holds the last free blocks.
         let _ = fs::remove_file(&aside);

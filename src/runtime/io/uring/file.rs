@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use super::direct::{self, Transfer};
+use super::directory::file_options;
 use super::handle::Handle;
 use super::memory::DmaMemory;
 use super::{extents, file_system};
@@ -46,7 +47,7 @@ impl Handle {
         let (write, create) = (options.write, options.create);
         let (file, device, is_link_target, allows_shared_flush) = self
             .blocking(move || {
-                let file = File::options()
+                let file = file_options()
                     .read(true)
                     .write(write)
                     .create(create)

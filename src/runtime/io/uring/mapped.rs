@@ -23,6 +23,7 @@ use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
 
+use super::directory::file_options;
 use super::handle::Handle;
 use super::host_watch::MappedStore;
 use crate::io::Devices;
@@ -138,7 +139,7 @@ impl Handle {
         PREVIOUS_ACTION.get_or_init(install_handler);
         let watch = MappedStore::register(self.shard(), &path);
         let create = move || {
-            let mut options = File::options();
+            let mut options = file_options();
             let options = options.read(true).write(true).create(true).truncate(true);
             let file = options.open(path)?;
             let length = NonZeroUsize::new(size).expect("a mapping is not empty");
