@@ -208,7 +208,7 @@ fn draw_configs(
                     format!("0.{}", random.below(5)),
                 ),
             ];
-            // As in Kafka, a follower that is away for longer than this could miss a marker.
+            // For a cluster, `default_cluster::tombstones` has the scenarios of expiry.
             if !is_cluster {
                 configs.push(("delete.retention.ms", random.below(500).to_string()));
             }
