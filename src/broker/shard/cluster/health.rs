@@ -1,7 +1,7 @@
 //! Finds out whether a running node can do its work. Heartbeats carry the result to the controller.
 //!
 //! A node is *impaired* if a log directory is full, or the probe of a disk or shard has stalled.
-//! The controller marks one as *degraded* if [`slow_brokers`] finds it much slower than others.
+//! The controller marks one as *degraded* if the [`examiner`] finds it much slower than others.
 //!
 //! A broker is *isolated* if it has lost both the controller and its followers, or if it is fenced
 //! and cannot apply the metadata that says so. It then sends clients elsewhere. It keeps its roles,
@@ -20,9 +20,9 @@ use ringlog_runtime::io::Notify;
 use ringlog_storage::log::{DiskProbe, LogDirectory};
 
 use super::drain::Drain;
+use super::examiner::{self, Examiner};
 use super::node::ClusterNode;
 use super::pace::Pace;
-use super::slow_brokers::{self, SlowBrokers};
 use crate::shard::kernel::calls::{ShardMoves, command};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::condition::{NodeCondition, ShardReport};
@@ -45,7 +45,7 @@ pub(super) struct Health {
     reports: RefCell<BTreeMap<ShardId, ShardReport>>,
     /// Brokers that have fallen silent, and whether a new connection has failed too.
     suspects: RefCell<BTreeMap<NodeId, bool>>,
-    pub(super) slow_brokers: SlowBrokers,
+    pub(super) examiner: Examiner,
     pub(super) drain: RefCell<Drain>,
     /// The shards' roles are outdated until they serve by this entry.
     pub(super) required_index: Cell<u64>,
@@ -65,7 +65,7 @@ fn check_interval(core: &Core) -> Duration {
 
 /// Starts the checks, which run until the node stops.
 pub(super) fn start(core: &Rc<Core>, node: &Rc<ClusterNode>) {
-    let examining = slow_brokers::run(Rc::clone(core), Rc::clone(node));
+    let examining = examiner::run(Rc::clone(core), Rc::clone(node));
     core.reactor().spawn(examining).detach();
     for (id, directory) in core.online_directories() {
         let checking = check_disk(Rc::clone(core), Rc::clone(node), id, directory);
@@ -193,7 +193,7 @@ fn report(core: &Core, health: &Health) -> BrokerHealth {
     failed.retain(|id| is_stalled(Part::Disk(*id)) || directories.iter().all(|it| it.0 != *id));
     let lagging = BTreeSet::from_iter(reports.values().flat_map(|it| &it.lagging));
     BrokerHealth {
-        slow: health.slow_brokers.verdicts(),
+        slow: health.examiner.verdicts(),
         lagging: lagging.into_iter().copied().collect(),
         has_drained: matches!(*health.drain.borrow(), Drain::Finished(_)),
         is_slow: paces.values().any(|it| it.is_slow()),

@@ -7,6 +7,7 @@
 mod active;
 mod conversion;
 mod drain;
+mod examiner;
 pub(super) mod forward;
 mod gauges;
 mod health;

@@ -168,8 +168,7 @@ impl Feature for ClusterMember {
     fn commit_delayed(&self, core: &Rc<Core>, members: [Member; 3]) {
         let suspect = async move |core: Rc<Core>| {
             if let Some(node) = cluster_node(&core) {
-                let slow_brokers = &node.health.slow_brokers;
-                slow_brokers.suspect(core.reactor().now(), members);
+                node.health.examiner.suspect(core.reactor().now(), members);
             }
         };
         drop(core.ask(ShardId(0), command(ShardMoves::Continue, suspect)));

@@ -1,35 +1,25 @@
-//! Tests the replicas of a partition whose commits wait, and reports a slow one in the heartbeats.
+//! Decides when a [trial](super::trial) runs, and which brokers the heartbeats report as slow.
 //!
-//! The broker that has found a slow one keeps testing it for as long as it is degraded.
+//! It does no I/O: the [`examiner`](super::examiner) runs the trials. The broker that has found a
+//! slow one keeps testing it for as long as it is degraded.
+//!
+//! **Invariant:** one trial runs at a time, and a report lasts only until a trial contradicts it.
 
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::time::Duration;
 
-use futures_lite::future;
-use ringlog_base::protocol::speed_test::SpeedTest;
 use ringlog_base::types::{Monotonic, NodeId};
 use ringlog_control::controller::SlowBroker;
-use ringlog_runtime::io::Notify;
 
-use super::health;
-use super::node::ClusterNode;
-use super::trial::{Member, SLOW_TIME_MIN, Timing, Timings};
-use crate::shard::kernel::core::Core;
+use super::trial::Member;
 
 /// A slow test is reported at once if it takes this long, and this many times as long as the
 /// others. Otherwise the next must be slow too, because one can meet a burst of writes.
 const CERTAIN_TIME_MS: u64 = 500;
 const CERTAIN_FACTOR: u64 = 32;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
-
-/// A poll that is this late shows that this node has paused, which voids the trial.
-const OWN_PAUSE_MIN: Duration = Duration::from_millis(200);
-
-/// The pause after a trial that blames no broker. It is longer after a long trial, so that tests
-/// take little of slow disks and links.
+/// The pause after an examination of suspects. It is longer after a long one, so that tests take
+/// little of slow disks and links.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 const PAUSE_FACTOR: u32 = 10;
@@ -37,205 +27,256 @@ const PAUSE_FACTOR: u32 = 10;
 /// The pause before a slow broker is tested again.
 const RETEST_PAUSE: Duration = Duration::from_secs(5);
 
+/// What the examiner does next.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    RunTrial([Member; 3]),
+    /// Wait for this time, or for a new suspicion.
+    WaitUntil(Monotonic),
+    /// Wait for a new suspicion.
+    Wait,
+}
+
+/// Lives on shard 0.
 #[derive(Default)]
 pub(super) struct SlowBrokers {
-    /// The latest replicas whose commit has waited, this broker's first.
-    suspects: Cell<Option<[Member; 3]>>,
-    /// Suspects are ignored until then.
-    paused_until: Cell<Monotonic>,
-    cases: RefCell<BTreeMap<NodeId, Case>>,
-    suspected: Notify,
+    suspicion: Suspicion,
+    examination: Option<Examination>,
+    cases: BTreeMap<NodeId, Case>,
+}
+
+#[derive(Clone, Copy, Default)]
+enum Suspicion {
+    #[default]
+    None,
+    /// A commit has waited for these replicas, this broker's first.
+    Raised([Member; 3]),
+    IgnoredUntil(Monotonic),
+}
+
+/// One or two trials of the same members.
+#[derive(Clone, Copy)]
+struct Examination {
+    members: [Member; 3],
+    purpose: Purpose,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy)]
+enum Purpose {
+    Suspicion { began: Monotonic },
+    Retest(NodeId),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    First,
+    /// The first trial has found this broker slow, but not beyond doubt.
+    Confirming(NodeId),
+    /// The heartbeats report this broker, while the trial may go on.
+    Reported(NodeId),
 }
 
 /// A broker that a trial has found slow.
 struct Case {
     members: [Member; 3],
-    /// `None` if the latest trial has not.
-    verdict: Option<SlowBroker>,
+    state: CaseState,
     due_at: Monotonic,
 }
 
-impl SlowBrokers {
-    pub(super) fn suspect(&self, now: Monotonic, members: [Member; 3]) {
-        let is_known = |case: &Case| case.verdict.is_some() && case.members == members;
-        if now >= self.paused_until.get() && !self.cases.borrow().values().any(is_known) {
-            self.suspects.set(Some(members));
-            self.suspected.notify_all();
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CaseState {
+    Slow(SlowBroker),
+    /// Its latest trial has not found it slow.
+    Recovering,
+}
+
+impl Case {
+    fn verdict(&self) -> Option<SlowBroker> {
+        match self.state {
+            CaseState::Slow(slow) => Some(slow),
+            CaseState::Recovering => None,
         }
+    }
+}
+
+impl SlowBrokers {
+    /// Takes the replicas of a commit that has waited. Returns whether they will be examined.
+    pub(super) fn suspect(&mut self, now: Monotonic, members: [Member; 3]) -> bool {
+        let is_known = |case: &Case| case.verdict().is_some() && case.members == members;
+        let is_paused = matches!(self.suspicion, Suspicion::IgnoredUntil(end) if now < end);
+        if is_paused || self.cases.values().any(is_known) {
+            return false;
+        }
+        self.suspicion = Suspicion::Raised(members);
+        true
     }
 
     pub(super) fn verdicts(&self) -> Vec<SlowBroker> {
-        let cases = self.cases.borrow();
-        cases.values().filter_map(|it| it.verdict).collect()
+        self.cases.values().filter_map(Case::verdict).collect()
     }
-}
 
-/// Runs one trial at a time, until the node stops.
-pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
-    let state = &node.health.slow_brokers;
-    while !node.is_stopped() {
-        let (now, image) = (core.reactor().now(), core.image());
-        let next = {
-            let mut cases = state.cases.borrow_mut();
-            cases.retain(|id, case| {
-                core.detects_slow_brokers()
-                    && (case.verdict.is_some() || image.degradation(*id).is_some())
-            });
-            cases.iter().map(|(id, it)| (it.due_at, *id)).min()
-        };
-        match next {
-            Some((due_at, id)) if due_at <= now => retest(&core, &node, id).await,
-            _ if state.suspects.get().is_some() => examine_suspects(&core, &node).await,
-            Some((due_at, _)) => {
-                let suspected = state.suspected.notified();
-                core.reactor().timeout(due_at.since(now), suspected).await;
-            }
-            None => state.suspected.notified().await,
+    /// Forgets the brokers that have recovered and are not degraded.
+    pub(super) fn close_cases(&mut self, is_degraded: impl Fn(NodeId) -> bool) {
+        self.cases
+            .retain(|id, case| case.state != CaseState::Recovering || is_degraded(*id));
+    }
+
+    /// Returns the next step. After [`Step::RunTrial`], [`SlowBrokers::end_trial`] must follow.
+    pub(super) fn next_step(&mut self, now: Monotonic) -> Step {
+        if let Some(examination) = self.examination {
+            return Step::RunTrial(examination.members);
         }
+        let first_case = self.cases.iter().min_by_key(|(_, case)| case.due_at);
+        let (members, purpose) = match (first_case, self.suspicion) {
+            (Some((id, case)), _) if case.due_at <= now => (case.members, Purpose::Retest(*id)),
+            (_, Suspicion::Raised(members)) => (members, Purpose::Suspicion { began: now }),
+            (Some((_, case)), _) => return Step::WaitUntil(case.due_at),
+            (None, _) => return Step::Wait,
+        };
+        self.examination = Some(Examination {
+            members,
+            purpose,
+            stage: Stage::First,
+        });
+        Step::RunTrial(members)
     }
-}
 
-async fn examine_suspects(core: &Rc<Core>, node: &ClusterNode) {
-    let (state, began) = (&node.health.slow_brokers, core.reactor().now());
-    let Some(members) = state.suspects.get() else {
-        return;
-    };
-    examine(core, node, members).await;
-    let now = core.reactor().now();
-    let pause = (now.since(began) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
-    state.paused_until.set(now + pause);
-    state.suspects.set(None);
-}
-
-async fn retest(core: &Rc<Core>, node: &ClusterNode, id: NodeId) {
-    let cases = &node.health.slow_brokers.cases;
-    let Some(members) = cases.borrow().get(&id).map(|it| it.members) else {
-        return;
-    };
-    let is_slow = examine(core, node, members).await == Some(id);
-    if let Some(case) = cases.borrow_mut().get_mut(&id) {
-        let pause = if is_slow { RETEST_PAUSE } else { PAUSE_MIN };
-        case.verdict = case.verdict.filter(|_| is_slow);
-        case.due_at = core.reactor().now() + pause;
-    }
-    health::review(core, node);
-}
-
-/// Returns the slow broker. It is reported as soon as that is certain, while its test may go on.
-async fn examine(core: &Rc<Core>, node: &ClusterNode, members: [Member; 3]) -> Option<NodeId> {
-    let (earlier, reported) = (Cell::new(None), Cell::new(None));
-    let take = |slow: SlowBroker| {
+    /// Takes an interim verdict of the running trial. Returns whether it is reported from now on.
+    pub(super) fn observe(&mut self, now: Monotonic, slow: SlowBroker) -> bool {
+        let examination = self.examination.as_mut().expect("a trial is running");
         let certain_ms = CERTAIN_TIME_MS.max(CERTAIN_FACTOR * slow.others_time_ms);
-        let is_certain = slow.time_ms >= certain_ms || earlier.get() == Some(slow.node_id);
-        if is_certain && reported.get().is_none() {
-            reported.set(Some(slow.node_id));
+        let is_certain = match examination.stage {
+            Stage::Reported(_) => return false,
+            Stage::Confirming(id) if id == slow.node_id => true,
+            Stage::First | Stage::Confirming(_) => slow.time_ms >= certain_ms,
+        };
+        if is_certain {
+            examination.stage = Stage::Reported(slow.node_id);
             let case = Case {
-                members,
-                verdict: Some(slow),
-                due_at: core.reactor().now() + RETEST_PAUSE,
+                members: examination.members,
+                state: CaseState::Slow(slow),
+                due_at: now + RETEST_PAUSE,
             };
-            let cases = &node.health.slow_brokers.cases;
-            cases.borrow_mut().insert(slow.node_id, case);
-            health::review(core, node);
+            self.cases.insert(slow.node_id, case);
         }
-    };
-    let verdict = Trial::default().run(core, &members, take).await;
-    if reported.get().is_none() {
-        earlier.set(Some(verdict?.node_id));
-        Trial::default().run(core, &members, take).await;
-    }
-    reported.get()
-}
-
-/// A running test.
-#[derive(Clone, Copy, Default)]
-enum Test {
-    #[default]
-    Unknown,
-    Since(Monotonic),
-    Took(Duration),
-}
-
-#[derive(Default)]
-struct Trial {
-    disks: [Cell<Test>; 3],
-    links: [Cell<Test>; 2],
-    opposite_link: Cell<Test>,
-}
-
-impl Trial {
-    fn timings(&self, now: Monotonic) -> Timings {
-        let timing = |test: &Cell<Test>| match test.get() {
-            Test::Unknown => Timing::Unknown,
-            Test::Since(began) => Timing::Open(now.since(began)),
-            Test::Took(time) => Timing::Done(time),
-        };
-        Timings {
-            disks: self.disks.each_ref().map(timing),
-            links: self.links.each_ref().map(timing),
-            opposite_link: timing(&self.opposite_link),
-        }
+        is_certain
     }
 
-    /// Passes the verdict of each poll to `take`, and returns the final one.
-    async fn run(
-        &self,
-        core: &Rc<Core>,
-        members: &[Member; 3],
-        take: impl Fn(SlowBroker),
-    ) -> Option<SlowBroker> {
-        let reactor = core.reactor();
-        let has_ended = Cell::new(false);
-        let testing = async {
-            self.run_tests(core, members).await;
-            has_ended.set(true);
-        };
-        let judging = async {
-            loop {
-                let polled_at = reactor.now();
-                reactor.sleep(POLL_INTERVAL).await;
-                if reactor.now().since(polled_at) >= OWN_PAUSE_MIN {
-                    return None;
-                }
-                let verdict = self.timings(reactor.now()).verdict(members);
-                verdict.into_iter().for_each(&take);
-                if has_ended.get() {
-                    let timings = self.timings(reactor.now());
-                    let brokers = members.map(|it| it.0);
-                    logging::debug!(?brokers, ?timings, "compared disks and links");
-                    return verdict;
-                }
+    /// Takes the final verdict of the running trial, which has been observed too.
+    pub(super) fn end_trial(&mut self, now: Monotonic, verdict: Option<SlowBroker>) {
+        let examination = self.examination.take().expect("a trial is running");
+        if let (Stage::First, Some(slow)) = (examination.stage, verdict) {
+            self.examination = Some(Examination {
+                stage: Stage::Confirming(slow.node_id),
+                ..examination
+            });
+            return;
+        }
+        match examination.purpose {
+            Purpose::Suspicion { began } => {
+                let pause = (now.since(began) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+                self.suspicion = Suspicion::IgnoredUntil(now + pause);
             }
-        };
-        future::zip(testing, judging).await.1
-    }
-
-    async fn run_tests(&self, core: &Rc<Core>, members: &[Member; 3]) {
-        let reactor = core.reactor();
-        let run = async |state: &Cell<Test>, node_id: NodeId, test: SpeedTest| {
-            state.set(Test::Since(reactor.now()));
-            let time = core.test_speed(node_id, test).await;
-            state.set(time.map_or(Test::Unknown, Test::Took));
-        };
-        let disk = |index: usize| {
-            let (node_id, directory) = members[index];
-            run(&self.disks[index], node_id, SpeedTest::Disk(directory))
-        };
-        let link = |index: usize| run(&self.links[index], members[index + 1].0, SpeedTest::Link);
-        // It distinguishes this broker's own slow link from a slow network.
-        let opposite = async {
-            while self.timings(reactor.now()).own_link_time() < SLOW_TIME_MIN {
-                let is_open = |it: &Cell<Test>| matches!(it.get(), Test::Since(_));
-                if !self.links.iter().any(is_open) {
+            Purpose::Retest(id) => {
+                let Some(case) = self.cases.get_mut(&id) else {
                     return;
+                };
+                if examination.stage == Stage::Reported(id) {
+                    case.due_at = now + RETEST_PAUSE;
+                } else {
+                    case.state = CaseState::Recovering;
+                    case.due_at = now + PAUSE_MIN;
                 }
-                reactor.sleep(POLL_INTERVAL).await;
             }
-            let test = SpeedTest::LinkTo(members[2].0);
-            run(&self.opposite_link, members[1].0, test).await;
-        };
-        let links = future::zip(future::zip(link(0), link(1)), opposite);
-        let disks = future::zip(disk(0), future::zip(disk(1), disk(2)));
-        future::zip(links, disks).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringlog_base::types::DirectoryId;
+
+    use super::*;
+
+    const MEMBERS: [Member; 3] = [
+        (1, DirectoryId::UNASSIGNED),
+        (2, DirectoryId::UNASSIGNED),
+        (3, DirectoryId::UNASSIGNED),
+    ];
+
+    fn at(seconds: u64) -> Monotonic {
+        Monotonic(0) + Duration::from_secs(seconds)
+    }
+
+    /// Runs a trial that is due, in which a broker may need some milliseconds.
+    #[track_caller]
+    fn run_trial(state: &mut SlowBrokers, now: Monotonic, found: Option<(NodeId, u64)>) {
+        assert_eq!(state.next_step(now), Step::RunTrial(MEMBERS));
+        let verdict = found.map(|(node_id, time_ms)| SlowBroker {
+            node_id,
+            directory: None,
+            time_ms,
+            others_time_ms: 1,
+        });
+        if let Some(slow) = verdict {
+            state.observe(now, slow);
+        }
+        state.end_trial(now, verdict);
+    }
+
+    fn reported(state: &SlowBrokers) -> Vec<NodeId> {
+        state.verdicts().iter().map(|it| it.node_id).collect()
+    }
+
+    #[test]
+    fn a_doubtful_verdict_needs_a_second_one_about_the_same_broker() {
+        for (trials, expected) in [
+            (&[None][..], &[][..]),
+            (&[Some((3, 500))], &[3]),
+            (&[Some((3, 499)), None], &[]),
+            (&[Some((3, 499)), Some((3, 250))], &[3]),
+            (&[Some((3, 499)), Some((2, 499))], &[]),
+            (&[Some((3, 499)), Some((2, 500))], &[2]),
+        ] {
+            let mut state = SlowBrokers::default();
+            assert!(state.suspect(at(0), MEMBERS));
+            for found in trials {
+                assert!(reported(&state).is_empty());
+                run_trial(&mut state, at(0), *found);
+            }
+            assert_eq!(reported(&state), expected, "{trials:?}");
+            assert_ne!(state.next_step(at(0)), Step::RunTrial(MEMBERS));
+        }
+    }
+
+    #[test]
+    fn suspicions_are_ignored_for_ten_times_as_long_as_the_last_examination() {
+        let mut state = SlowBrokers::default();
+        state.suspect(at(0), MEMBERS);
+        state.next_step(at(0));
+        state.end_trial(at(2), None);
+        assert!(!state.suspect(at(21), MEMBERS));
+        assert_eq!(state.next_step(at(21)), Step::Wait);
+        assert!(state.suspect(at(22), MEMBERS));
+    }
+
+    #[test]
+    fn a_broker_is_tested_until_it_has_recovered_and_is_no_longer_degraded() {
+        let mut state = SlowBrokers::default();
+        state.suspect(at(0), MEMBERS);
+        run_trial(&mut state, at(0), Some((3, 900)));
+        assert!(!state.suspect(at(4), MEMBERS));
+        state.close_cases(|_| false);
+        assert_eq!(state.next_step(at(4)), Step::WaitUntil(at(5)));
+        run_trial(&mut state, at(5), Some((3, 900)));
+        assert_eq!(reported(&state), [3]);
+
+        run_trial(&mut state, at(10), None);
+        assert!(reported(&state).is_empty());
+        state.close_cases(|id| id == 3);
+        assert_eq!(state.next_step(at(10)), Step::WaitUntil(at(11)));
+        state.close_cases(|_| false);
+        assert_eq!(state.next_step(at(11)), Step::Wait);
     }
 }
