@@ -98,7 +98,8 @@ struct Trial {
 }
 
 impl Trial {
-    fn timings(&self, now: Monotonic) -> Timings {
+    fn timings(&self, core: &Core, members: &[Member; 3]) -> Timings {
+        let now = core.reactor().now();
         let timing = |test: &Cell<Test>| match test.get() {
             Test::Unknown => Timing::Unknown,
             Test::Since(began) => Timing::Open(now.since(began)),
@@ -107,6 +108,7 @@ impl Trial {
         Timings {
             disks: self.disks.each_ref().map(timing),
             links: self.links.each_ref().map(timing),
+            distance_times: [1, 2].map(|index| core.distance_time(members[index].0)),
             opposite_link: timing(&self.opposite_link),
         }
     }
@@ -131,10 +133,10 @@ impl Trial {
                 if reactor.now().since(polled_at) >= OWN_PAUSE_MIN {
                     return None;
                 }
-                let verdict = self.timings(reactor.now()).verdict(members);
+                let verdict = self.timings(core, members).verdict(members);
                 verdict.into_iter().for_each(&take);
                 if has_ended.get() {
-                    let timings = self.timings(reactor.now());
+                    let timings = self.timings(core, members);
                     let brokers = members.map(|it| it.0);
                     logging::debug!(?brokers, ?timings, "compared disks and links");
                     return verdict;
@@ -158,7 +160,7 @@ impl Trial {
         let link = |index: usize| run(&self.links[index], members[index + 1].0, SpeedTest::Link);
         // It distinguishes this broker's own slow link from a slow network.
         let opposite = async {
-            while self.timings(reactor.now()).own_link_time() < SLOW_TIME_MIN {
+            while self.timings(core, members).own_link_time() < SLOW_TIME_MIN {
                 let is_open = |it: &Cell<Test>| matches!(it.get(), Test::Since(_));
                 if !self.links.iter().any(is_open) {
                     return;

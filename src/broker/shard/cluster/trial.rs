@@ -1,7 +1,7 @@
 //! Compares the disks and links of three brokers, and finds the one that is much slower.
 //!
 //! **Invariant:** a part is slow only beside others that have finished the same test. Equally slow
-//! brokers, and a pause of the one that measures, blame no broker.
+//! brokers, and a pause of the one that measures, blame no broker. Neither does distance.
 
 use std::time::Duration;
 
@@ -32,6 +32,8 @@ pub(super) struct Timings {
     pub(super) disks: [Timing; 3],
     /// From this broker to each of the others.
     pub(super) links: [Timing; 2],
+    /// How much of each of those tests the link's round trip can explain.
+    pub(super) distance_times: [Duration; 2],
     /// Between the others.
     pub(super) opposite_link: Timing,
 }
@@ -53,17 +55,23 @@ impl Timing {
 }
 
 impl Timings {
-    /// Returns the time of the faster of this broker's links.
+    /// Returns the time of a link's test that its distance does not explain.
+    fn link_time(&self, index: usize) -> Duration {
+        let time = self.links[index].at_least();
+        time.saturating_sub(self.distance_times[index])
+    }
+
+    /// Returns that time for the faster of this broker's links.
     pub(super) fn own_link_time(&self) -> Duration {
-        self.links[0].at_least().min(self.links[1].at_least())
+        self.link_time(0).min(self.link_time(1))
     }
 
     /// Returns the slow part, if there is one.
     pub(super) fn verdict(&self, members: &[Member; 3]) -> Option<SlowBroker> {
         let links = [
             (self.own_link_time(), self.opposite_link.done()),
-            (self.links[0].at_least(), self.links[1].done()),
-            (self.links[1].at_least(), self.links[0].done()),
+            (self.link_time(0), self.links[1].done()),
+            (self.link_time(1), self.links[0].done()),
         ];
         let mut links = members.iter().zip(links);
         let link = links.find_map(|(member, (time, others))| compare(member.0, time, others?));
@@ -139,9 +147,32 @@ mod tests {
                 disks: disks.map(timing),
                 links: links.map(timing),
                 opposite_link: timing(opposite),
+                ..Timings::default()
             };
             let verdict = timings.verdict(&members);
             let found = verdict.map(|it| (it.node_id, it.directory.is_some()));
+            assert_eq!(found, expected, "{timings:?}");
+        }
+    }
+
+    #[test]
+    fn a_link_is_blamed_only_for_the_time_that_its_distance_does_not_explain() {
+        let members = [1, 2, 3].map(|id| (id, DirectoryId([id as u8; 16])));
+        for (links, distances, opposite, expected) in [
+            ([1, 900], [0, 840], 0, None),
+            ([1, -1089], [0, 840], 0, None),
+            ([1, -1090], [0, 840], 0, Some(3)),
+            ([600, 600], [840, 840], 1, None),
+            ([1200, 1200], [840, 840], 1, Some(1)),
+            ([300, 1200], [840, 840], 0, None),
+        ] {
+            let timings = Timings {
+                disks: [timing(5); 3],
+                links: links.map(timing),
+                distance_times: distances.map(Duration::from_millis),
+                opposite_link: timing(opposite),
+            };
+            let found = timings.verdict(&members).map(|it| it.node_id);
             assert_eq!(found, expected, "{timings:?}");
         }
     }

@@ -3,7 +3,7 @@
 //! New connections fail in ordinary situations that leave the open ones working: a full listener,
 //! failed DNS, an expired certificate. A new topic, a new leader or a fallback must not need one.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -42,6 +42,8 @@ pub(super) struct Broker {
     /// For calls that get no connection of their own. They may wait for replication, so fetches
     /// must not queue behind them.
     spare: StandingConnection,
+    /// The shortest ping, which leaves out the queues of a busy link.
+    round_trip: Cell<Option<Duration>>,
 }
 
 /// A broker that does not respond on a shard's connection for fetches.
@@ -108,6 +110,24 @@ impl Brokers {
         silent.map(report).collect()
     }
 
+    /// Records the time of a ping. While either end is degraded, the latest one counts instead of
+    /// the shortest, because a longer route may be the cause.
+    pub(super) fn record_ping(&self, core: &Core, node_id: NodeId, time: Duration) {
+        let image = core.image();
+        let ends = [node_id, core.config.node_id];
+        let is_degraded = ends.iter().any(|id| image.degradation(*id).is_some());
+        if let Some(broker) = self.known.borrow().get(&node_id) {
+            let earlier = broker.round_trip.get().filter(|_| !is_degraded);
+            let shortest = earlier.map_or(time, |it| it.min(time));
+            broker.round_trip.set(Some(shortest));
+        }
+    }
+
+    /// Returns `None` until the broker has responded to a ping.
+    pub(super) fn round_trip(&self, node_id: NodeId) -> Option<Duration> {
+        self.known.borrow().get(&node_id)?.round_trip.get()
+    }
+
     pub(in crate::shard) fn spare_connection(&self, node_id: NodeId) -> Option<Connection> {
         self.known.borrow().get(&node_id)?.spare.current()
     }
@@ -124,6 +144,7 @@ impl Broker {
             broker_epoch,
             for_fetches: StandingConnection::new(core, node_id, interval),
             spare: StandingConnection::new(core, node_id, rarely),
+            round_trip: Cell::new(None),
         });
         sender::start(core, &broker);
         let (reactor, core, own) = (&core.reactor, Rc::clone(core), Rc::clone(&broker));

@@ -26,7 +26,12 @@ const TEST_TIME_MAX: Duration = Duration::from_secs(10);
 /// The requests of a link's test. They grow as TCP's window does, and each exceeds a jumbo frame.
 const PIECE_SIZES: [usize; 4] = [16 << 10, 48 << 10, 64 << 10, 128 << 10];
 
-/// A link's test sends no further request after this time, so that it does not clog a slow link.
+/// The round trips that a link's test may need with any bandwidth. It begins with a ping, and each
+/// piece can take two or three while TCP's window grows.
+const ROUND_TRIP_COUNT_MAX: u32 = 12;
+
+/// A link's test sends no further request once it has taken this much longer than its round trips,
+/// so that it does not clog a slow link.
 const SENDING_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Further tests of a hung disk fail at once.
@@ -49,21 +54,41 @@ impl SpeedTests {
 
 struct TestCall {
     sender: NodeId,
-    test: SpeedTest,
+    work: Work,
+}
+
+#[derive(Clone, Copy)]
+enum Work {
+    Ping,
+    /// Sends the pieces of a link's test, for about this time at most.
+    Pieces(Duration),
+    /// The other broker runs and times this test.
+    Remote(SpeedTest),
 }
 
 impl TestCall {
     async fn send(
         &self,
         connection: &Connection,
+        test: SpeedTest,
         padding_size: usize,
     ) -> Result<Option<Duration>, BrokerCallError> {
         let request = FetchRequest::default()
             .with_replica_state(ReplicaState::default().with_replica_id(self.sender.into()))
-            .with_unknown_tagged_fields(self.test.to_tags(padding_size));
+            .with_unknown_tagged_fields(test.to_tags(padding_size));
         let response = connection.call_within(FETCH_VERSION, &request, TEST_TIME_MAX);
         let micros = TAG.read(&response.await?.unknown_tagged_fields);
         Ok(micros.and_then(Result::ok).map(Duration::from_micros))
+    }
+
+    async fn time_ping(
+        &self,
+        reactor: &Reactor,
+        connection: &Connection,
+    ) -> Result<Option<Duration>, BrokerCallError> {
+        let began = reactor.now();
+        let response = self.send(connection, SpeedTest::Link, 0).await?;
+        Ok(response.map(|_| reactor.now().since(began)))
     }
 
     /// Returns the time that the link needs for [`TEST_SIZE`] bytes.
@@ -71,15 +96,17 @@ impl TestCall {
         &self,
         reactor: &Reactor,
         connection: &Connection,
+        time_max: Duration,
     ) -> Result<Option<Duration>, BrokerCallError> {
         let began = reactor.now();
         let mut sent_size = 0;
         for size in PIECE_SIZES {
-            if self.send(connection, size).await?.is_none() {
+            let response = self.send(connection, SpeedTest::Link, size).await?;
+            if response.is_none() {
                 return Ok(None);
             }
             sent_size += size;
-            if reactor.now().since(began) >= SENDING_TIME_MAX {
+            if reactor.now().since(began) >= time_max {
                 break;
             }
         }
@@ -98,9 +125,10 @@ impl LinkCall for TestCall {
     ) -> Result<Vec<Option<Duration>>, BrokerCallError> {
         let mut times = Vec::new();
         for call in calls {
-            times.push(match call.test {
-                SpeedTest::Link => call.time_link(reactor, connection).await?,
-                SpeedTest::Disk(_) | SpeedTest::LinkTo(_) => call.send(connection, 0).await?,
+            times.push(match call.work {
+                Work::Ping => call.time_ping(reactor, connection).await?,
+                Work::Pieces(time_max) => call.time_link(reactor, connection, time_max).await?,
+                Work::Remote(test) => call.send(connection, test, 0).await?,
             });
         }
         Ok(times)
@@ -136,26 +164,48 @@ impl Core {
         self.reactor.spawn(testing).detach();
     }
 
+    /// Returns how much of a link's test the distance to a broker can explain.
+    pub(in crate::shard) fn distance_time(&self, node_id: NodeId) -> Duration {
+        let round_trip = self.replication.brokers.round_trip(node_id);
+        round_trip.unwrap_or_default() * ROUND_TRIP_COUNT_MAX
+    }
+
+    async fn call_for_test(self: &Rc<Core>, to: NodeId, work: Work) -> Option<Duration> {
+        self.image().broker(to)?;
+        let tests = &self.replication.speed_tests;
+        let links = match work {
+            Work::Ping | Work::Pieces(_) => &tests.of_links,
+            Work::Remote(_) => &tests.others,
+        };
+        let sender = self.config.node_id;
+        links.call(self, to, TestCall { sender, work }).await?
+    }
+
+    async fn test_link(self: &Rc<Core>, to: NodeId) -> Option<Duration> {
+        let ping_time = self.call_for_test(to, Work::Ping).await?;
+        self.replication.brokers.record_ping(self, to, ping_time);
+        let time_max = SENDING_TIME_MAX + self.distance_time(to);
+        let time = self.call_for_test(to, Work::Pieces(time_max)).await?;
+        Some(ping_time + time)
+    }
+
     /// Returns how long a broker, which may be this one, needs for a test. `None` if it fails.
     pub(in crate::shard) async fn test_speed(
         self: &Rc<Core>,
         node_id: NodeId,
         test: SpeedTest,
     ) -> Option<Duration> {
-        let sender = self.config.node_id;
-        let tests = &self.replication.speed_tests;
-        let (links, to, test) = match test {
-            SpeedTest::Link if node_id == sender => return Some(Duration::ZERO),
-            SpeedTest::Link => (&tests.of_links, node_id, test),
-            _ if node_id != sender => (&tests.others, node_id, test),
-            SpeedTest::LinkTo(peer) => (&tests.of_links, peer, SpeedTest::Link),
+        let is_own = node_id == self.config.node_id;
+        match test {
+            SpeedTest::Link if is_own => Some(Duration::ZERO),
+            SpeedTest::Link => self.test_link(node_id).await,
+            _ if !is_own => self.call_for_test(node_id, Work::Remote(test)).await,
+            SpeedTest::LinkTo(peer) => self.test_link(peer).await,
             SpeedTest::Disk(id) => {
                 let start = move |core: &Rc<Core>, to| core.test_disk(id, to);
-                return self.ask(ShardId(0), start).await?;
+                self.ask(ShardId(0), start).await?
             }
-        };
-        self.image().broker(to)?;
-        links.call(self, to, TestCall { sender, test }).await?
+        }
     }
 }
 

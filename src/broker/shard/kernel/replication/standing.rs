@@ -90,7 +90,13 @@ impl StandingConnection {
     ) -> Result<(), ClientError> {
         let (request, replication) = (ApiVersionsRequest::default(), &core.replication);
         let timeout = replication.config.replica_socket_timeout;
-        let responded = async { connection.call_within(0, &request, timeout).await.map(drop) };
+        let responded = async {
+            let began = core.reactor.now();
+            connection.call_within(0, &request, timeout).await?;
+            let time = core.reactor.now().since(began);
+            replication.brokers.record_ping(core, self.node_id, time);
+            Ok::<(), ClientError>(())
+        };
         let replaced = async {
             loop {
                 core.reactor.sleep(replication.silence_max() / 4).await;
