@@ -122,16 +122,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is slow, and is kept out of its ISRs."
 
+      # The alert sustains itself, because a degradation can end before the broker has caught up.
       - alert: RinglogDegradedBrokerFallsBehind
         expr: >-
-          sum by (job, follower) (delta(ringlog_follower_lag[5m])) > 0
-          and on (job) max by (job) (ringlog_cluster_degraded_brokers) > 0
-        for: 10m
+          max by (job, follower) (last_over_time(ringlog_follower_catch_up_seconds[90s])) > 10
+          and on (job) (
+            ringlog_cluster_degraded_brokers > 0
+            or ALERTS{alertname="RinglogDegradedBrokerFallsBehind"}
+          )
+        for: 5m
         labels: {severity: critical}
         annotations:
           summary: >-
-            Broker {{ $labels.follower }} falls behind. If another fails, writes wait until it has
-            caught up.
+            Broker {{ $labels.follower }} needs {{ $value | humanizeDuration }} to catch up. If
+            another fails, writes wait that long.
 
       - alert: RinglogActiveControllerCount
         expr: sum by (job) (ringlog_active_controller) != 1

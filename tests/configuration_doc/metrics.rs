@@ -35,6 +35,7 @@ struct Family<'a> {
 fn sections() -> [(&'static str, String); 4] {
     let replication = ReplicationScrape {
         follower_lags: BTreeMap::from([(2, 0)]),
+        catch_up_times: BTreeMap::from([(2, None)]),
         ..ReplicationScrape::default()
     };
     let mirrors = BTreeMap::from([("mirror", MirrorMetrics::default())]);

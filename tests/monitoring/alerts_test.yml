@@ -213,11 +213,12 @@ tests:
       - series: 'ringlog_node_degraded{job="ringlog", instance="c"}'
         values: 1x15
       - series: 'ringlog_cluster_degraded_brokers{job="ringlog", instance="a"}'
-        values: 1x15
-      - series: 'ringlog_follower_lag{job="ringlog", instance="a", follower="2"}'
+        values: 1x7 0x7
+      - series: 'ringlog_follower_catch_up_seconds{job="ringlog", instance="a", follower="2"}'
         values: 5x15
-      - series: 'ringlog_follower_lag{job="ringlog", instance="a", follower="3"}'
-        values: 0+1000x15
+      # The lag shrinks, and is unknown for a while.
+      - series: 'ringlog_follower_catch_up_seconds{job="ringlog", instance="a", follower="3"}'
+        values: 600 500 Inf 400 300 200 150 140 130 120 60 0x4
     alert_rule_test:
       - {alertname: RinglogBrokerDegraded, eval_time: 1m}
       - alertname: RinglogBrokerDegraded
@@ -226,13 +227,14 @@ tests:
           - exp_labels: {severity: warning, job: ringlog, instance: c}
             exp_annotations:
               summary: c is slow, and is kept out of its ISRs.
-      - {alertname: RinglogDegradedBrokerFallsBehind, eval_time: 9m}
+      - {alertname: RinglogDegradedBrokerFallsBehind, eval_time: 4m}
       - alertname: RinglogDegradedBrokerFallsBehind
-        eval_time: 12m
+        eval_time: 9m
         exp_alerts:
           - exp_labels: {severity: critical, job: ringlog, follower: "3"}
             exp_annotations:
-              summary: Broker 3 falls behind. If another fails, writes wait until it has caught up.
+              summary: Broker 3 needs 2m 0s to catch up. If another fails, writes wait that long.
+      - {alertname: RinglogDegradedBrokerFallsBehind, eval_time: 11m}
 
   - interval: 1m
     input_series:

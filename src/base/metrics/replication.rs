@@ -1,6 +1,7 @@
 //! The gauges of replication and of the cluster. A single node does not export them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::names::{Metric, Unit};
 use super::prometheus::{Text, full_name};
@@ -14,6 +15,8 @@ macro_rules! gauges {
             $(#[doc = $doc] pub $field: i64,)*
             /// The offsets that each follower lacks of the partitions that this broker leads.
             pub follower_lags: BTreeMap<NodeId, i64>,
+            /// On the active controller: each broker's time to catch up, if it is known.
+            pub catch_up_times: BTreeMap<NodeId, Option<Duration>>,
         }
 
         impl ReplicationScrape {
@@ -50,6 +53,13 @@ const FOLLOWER_LAG: Metric = gauge(
     "Offsets that a follower lacks, summed over the partitions that this broker leads.",
 );
 
+const CATCH_UP_TIME: Metric = Metric {
+    name: "follower_catch_up",
+    unit: Unit::Nanoseconds,
+    doc: "On the active controller: the time that a running or degraded broker needs to copy what \
+          its replicas outside the ISRs lack. +Inf if that is unknown, or it copies nothing.",
+};
+
 const fn gauge(name: &'static str, doc: &'static str) -> Metric {
     Metric {
         name,
@@ -70,6 +80,12 @@ impl ReplicationScrape {
         let name = full_name(&FOLLOWER_LAG, false);
         for (follower, lag) in &self.follower_lags {
             text.sample(&name, &[("follower", &follower.to_string())], lag);
+        }
+        text.head(&CATCH_UP_TIME, "gauge");
+        let name = full_name(&CATCH_UP_TIME, false);
+        for (follower, time) in &self.catch_up_times {
+            let seconds = time.map_or("+Inf".to_owned(), |it| it.as_secs_f64().to_string());
+            text.sample(&name, &[("follower", &follower.to_string())], seconds);
         }
         text.out
     }

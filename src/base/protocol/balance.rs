@@ -80,6 +80,12 @@ pub struct BrokerLoadView {
     pub bytes_per_second: Option<u64>,
     /// The usage of its fullest disk.
     pub disk_percent: Option<u64>,
+    /// Its replicas outside the ISRs, without those that a reassignment is adding.
+    pub out_of_sync_count: usize,
+    /// What those lack. `None` until their leaders have measured all of them.
+    pub lag_bytes: Option<u64>,
+    /// The time that it needs to copy that. Also `None` if it copies nothing.
+    pub catch_up_ms: Option<u64>,
 }
 
 /// A change to a partition's replicas, of which the first is the preferred leader.

@@ -47,7 +47,7 @@ pub use balance::{
 pub use brokers::bootstrap_records;
 pub use brokers::bootstrap_records_at;
 pub use cluster::{
-    BrokerHealth, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
+    BrokerHealth, BrokerLag, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
     LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault, SlowBroker,
 };
 pub use create_topics::RECORDS_PER_REQUEST_MAX;

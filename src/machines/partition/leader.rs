@@ -11,6 +11,7 @@ use super::event::{
     Acks, BatchSummary, Event, LeaderEffect, LeaderPolicy, ProduceResult, Progress, Ticket,
 };
 use super::isr::{Assignment, InSyncReplicas};
+use super::lag::Lags;
 use crate::purgatory::DelayedProduce;
 
 /// How often a batch with acks=0 that is not written in time checks whether its disk hangs.
@@ -105,6 +106,7 @@ pub struct Leader {
     pub(super) leader_epoch_start_offset: Offset,
     pub(super) isr: InSyncReplicas,
     pub(super) delays: Delays,
+    pub(super) lags: Lags,
     pub(super) progress: Progress,
     pub(super) high_watermark: Offset,
     /// When a follower last raised the high watermark. That restarts the timeouts of acks=all,
@@ -137,6 +139,7 @@ impl Leader {
             leader_epoch_start_offset: log.log_end_offset,
             isr: InSyncReplicas::default(),
             delays: Delays::default(),
+            lags: Lags::default(),
             progress,
             high_watermark: log.log_start_offset,
             replicated_at: None,

@@ -8,6 +8,7 @@ use ringlog_formats::log_state::LogState;
 use super::delay::Delay;
 use super::event::{LeaderEffect, LeaderPolicy, Progress};
 use super::isr::{Assignment, FollowerFetch, FollowerProgress, IsrProposal, LeaderOffsets};
+use super::lag::{FollowerLag, Lags};
 use super::leader::Leader;
 
 impl Leader {
@@ -44,8 +45,14 @@ impl Leader {
             self.isr.update(now, assignment);
             self.advance_high_watermark(log, effects);
         } else {
+            self.lags = Lags::default();
             self.become_leader(now, leader_epoch, assignment, log, effects);
         }
+    }
+
+    /// An earlier leader may have committed more than this one knows (KAFKA-7128).
+    fn possibly_committed_end(&self) -> Offset {
+        self.high_watermark.max(self.leader_epoch_start_offset)
     }
 
     /// Counts a follower's progress.
@@ -65,8 +72,7 @@ impl Leader {
         );
         let offsets = LeaderOffsets {
             log_start: log.log_start_offset,
-            // An earlier leader may have committed more than this one knows (KAFKA-7128).
-            committed_end: self.high_watermark.max(self.leader_epoch_start_offset),
+            committed_end: self.possibly_committed_end(),
             readable_end: self.progress.written_end,
         };
         self.isr.fetched(now, fetch, offsets);
@@ -88,6 +94,8 @@ impl Leader {
     ) {
         self.isr.check_lag(now, lag_max, self.progress.written_end);
         self.advance_high_watermark(log, effects);
+        let committed_end = self.possibly_committed_end();
+        self.lags.check(now, self.isr.followers(), committed_end);
     }
 
     /// Returns the followers to compare if part of the ISR has held a commit back since the
@@ -99,10 +107,10 @@ impl Leader {
             .check(self.isr.followers(), own_end, self.high_watermark)
     }
 
-    /// Returns the followers outside the ISR that lagged at the last few of those calls.
+    /// Returns the followers that were outside the ISR at the last [`Leader::check_followers`].
     #[doc(hidden)]
-    pub fn lagging_followers(&self) -> impl Iterator<Item = NodeId> {
-        self.delays.lagging()
+    pub fn follower_lags(&self) -> impl Iterator<Item = &FollowerLag> {
+        self.lags.all()
     }
 
     /// The ISR change to send to the controller, again and again until the metadata changes.

@@ -1,5 +1,6 @@
 //! The subcommands of `ringlog`.
 
+mod catch_up;
 pub(crate) mod client_properties;
 pub(crate) mod cluster;
 mod cluster_configure;

@@ -31,6 +31,9 @@ impl Shard {
             scrape.balancer_remaining_bytes = gauge(plan.remaining_bytes);
             scrape.balancer_shared_rack_partitions = gauge(plan.shared_rack_partition_count);
         }
+        if let Some(node) = cluster_node(&self.core).filter(|_| self.is_active_controller()) {
+            scrape.catch_up_times = node.loader.controller.borrow().catch_up_times();
+        }
         for broker in image.brokers() {
             match image.is_unfenced(broker.node_id) {
                 true => scrape.cluster_active_brokers += 1,

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures_lite::future;
 use ringlog_base::types::{DirectoryId, NodeId, ShardId};
-use ringlog_control::controller::BrokerHealth;
+use ringlog_control::controller::{BrokerHealth, BrokerLag};
 use ringlog_runtime::io::Notify;
 use ringlog_storage::log::{DiskProbe, LogDirectory};
 
@@ -192,7 +192,12 @@ fn report(core: &Core, health: &Health) -> BrokerHealth {
         .to_vec();
     failed.retain(|id| is_stalled(Part::Disk(*id)) || directories.iter().all(|it| it.0 != *id));
     let lagging = BTreeSet::from_iter(reports.values().flat_map(|it| &it.lagging));
+    let mut lags: BTreeMap<NodeId, BrokerLag> = BTreeMap::new();
+    for (id, lag) in reports.values().flat_map(|it| &it.lags) {
+        *lags.entry(*id).or_default() += *lag;
+    }
     BrokerHealth {
+        lags,
         slow: health.examiner.verdicts(),
         lagging: lagging.into_iter().copied().collect(),
         has_drained: matches!(*health.drain.borrow(), Drain::Finished(_)),
@@ -237,7 +242,10 @@ pub(super) fn review(core: &Core, node: &ClusterNode) {
     if before != condition {
         health.condition_changed.notify_all();
     }
-    if health.reported.replace(reported.clone()) != reported {
+    let mut earlier = health.reported.replace(reported.clone());
+    // Lags change at every check, so they wait for the next heartbeat.
+    earlier.lags.clone_from(&reported.lags);
+    if earlier != reported {
         node.changed.notify_all();
     }
 }

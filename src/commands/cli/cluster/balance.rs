@@ -9,6 +9,7 @@ use ringlog_base::protocol::balance::{BalanceView, MoveView, WithdrawalChange};
 use ringlog_base::types::{NodeId, Withdrawal};
 use ringlog_clients::client::{Admin, ClientRole, ConfigEdit, ConfigTarget};
 
+use super::catch_up::with_times;
 use super::confirm::{counted, size_text};
 use super::layout::id_list;
 use super::mover::{tell, until_stopped};
@@ -173,7 +174,7 @@ fn write_plan(out: &mut impl Write, view: &BalanceView) -> std::io::Result<()> {
     Ok(())
 }
 
-pub(super) fn status(one: &MoveView) -> String {
+fn status(one: &MoveView) -> String {
     match &one.blocked_by {
         Some(cause) if one.is_running => {
             format!("stalled at {}: {cause}", size_text(one.copied_bytes))
@@ -181,6 +182,12 @@ pub(super) fn status(one: &MoveView) -> String {
         Some(cause) => format!("waits: {cause}"),
         None => format!("running, {} copied", size_text(one.copied_bytes)),
     }
+}
+
+/// Describes a move for a line of progress, with the brokers that a stalled one may wait for.
+pub(super) fn progress(view: &BalanceView, one: &MoveView) -> String {
+    let line = format!("{}-{} {}", one.topic, one.partition, status(one));
+    with_times(line, view, |id| one.is_stalled && one.to.contains(&id))
 }
 
 pub(super) fn unpin(args: &UnpinArgs) -> Result<()> {
@@ -269,8 +276,9 @@ pub(super) async fn follow(session: &Session, id: NodeId, withdrawal: Withdrawal
         let own = view.moves.iter().filter(|it| it.from.contains(&id));
         if withdrawal == Withdrawal::Maintenance {
             line += "; each moves once another broker has an in-sync replica";
+            line = with_times(line, &view, |other| other != id);
         } else if let Some(one) = own.min_by_key(|it| !it.is_stalled) {
-            line += &format!("; {}-{} {}", one.topic, one.partition, status(one));
+            line += &format!("; {}", progress(&view, one));
         }
         if line != last {
             tell(&line);

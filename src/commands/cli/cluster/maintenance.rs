@@ -11,6 +11,7 @@ use ringlog_base::types::{KafkaErrorCode, NodeId, Withdrawal};
 use ringlog_clients::client::{Admin, Client, ClientRole, ConfigTarget};
 
 use super::balance::{POLL_INTERVAL, WithdrawArgs, follow, withdraw};
+use super::catch_up::CatchUp;
 use super::confirm::counted;
 use super::layout::{Layout, id_list};
 use super::mover::{tell, until_stopped};
@@ -162,15 +163,22 @@ pub(in crate::cli) async fn check_risks(
     let layout = Layout::read(&admin).await?;
     let quorum = quorum_risk(client, &layout, id).await?;
     let partitions = partition_risk(&admin, &layout, id, avoid).await?;
-    let degraded = layout.brokers.iter().filter(|it| it.is_degraded);
-    let degraded = degraded.filter(|it| partitions.is_some() && it.node_id != id);
-    let advice = Vec::from_iter(degraded.map(|it| {
-        format!(
-            "Broker {} is degraded. It rejoins the ISRs while broker {id} is in maintenance.",
-            it.node_id
-        )
-    }));
-    Ok(partitions.into_iter().chain(advice).chain(quorum).collect())
+    let Some(partitions) = partitions else {
+        return Ok(Vec::from_iter(quorum));
+    };
+    let mut sentences = vec![partitions];
+    let catch_up = CatchUp::read(client).await;
+    for broker in layout.brokers.iter().filter(|it| it.node_id != id) {
+        if broker.is_degraded {
+            sentences.push(format!(
+                "Broker {} is degraded. It rejoins the ISRs while broker {id} is in maintenance.",
+                broker.node_id
+            ));
+        }
+        sentences.extend(catch_up.describe(broker));
+    }
+    sentences.extend(quorum);
+    Ok(sentences)
 }
 
 /// Returns whether a partition needs broker `id` to accept writes, now or once that has caught up.

@@ -1,6 +1,7 @@
 //! `ringlog cluster`: runs and administers a cluster.
 
 mod balance;
+mod catch_up;
 mod command;
 mod configure;
 mod confirm;

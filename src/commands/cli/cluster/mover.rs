@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use futures_lite::future::or;
-use ringlog_base::protocol::MoveView;
 use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, TopicPartition};
 use ringlog_clients::client::{Admin, Election, PartitionChanges};
 
-use super::balance::status;
+use super::balance;
 use super::confirm::{ConfirmArgs, Plan, copy_size, counted, partition_size, size_text};
 use super::layout::{Layout, Move, Scope, id_list};
 use super::throttles::{self, Unused};
@@ -228,8 +227,8 @@ impl Mover<'_> {
             let fenced: Vec<NodeId> = fenced.into_iter().collect();
             line += &format!("; waiting for fenced brokers: {}", id_list(&fenced));
         }
-        if let Some(one) = self.stalled_move().await {
-            line += &format!("; {}-{} {}", one.topic, one.partition, status(&one));
+        if let Some(stalled) = self.stalled_move().await {
+            line += &format!("; {stalled}");
         }
         if line != progress.last_report {
             tell(&line);
@@ -237,13 +236,18 @@ impl Mover<'_> {
         }
     }
 
-    async fn stalled_move(&self) -> Option<MoveView> {
+    async fn stalled_move(&self) -> Option<String> {
         let asked = self
             .session
             .reactor
             .timeout(SIZES_TIMEOUT, self.admin.describe_balance());
-        let mut moves = asked.await?.ok()??.moves.into_iter();
-        moves.find(|it| it.is_running && it.is_stalled && self.scope.includes(&it.topic))
+        let view = asked.await?.ok()??;
+        let mut own = view
+            .moves
+            .iter()
+            .filter(|it| self.scope.includes(&it.topic));
+        let stalled = own.find(|it| it.is_running && it.is_stalled)?;
+        Some(balance::progress(&view, stalled))
     }
 
     async fn sizes(&self) -> Option<Sizes> {

@@ -12,6 +12,7 @@ use ringlog_clients::client::{
 };
 use serde_json::{Value, json};
 
+use super::catch_up::CatchUp;
 use super::copy_hold::HOLD_NOTICE;
 use super::layout::{Layout, id_list};
 use crate::cli::client::properties::PropertyArgs;
@@ -80,6 +81,7 @@ struct Status {
     counts: BTreeMap<NodeId, Counts>,
     /// The health of each broker that responded.
     health: BTreeMap<NodeId, Health>,
+    catch_up: CatchUp,
     quorum: Result<QuorumView, String>,
     now: Timestamp,
 }
@@ -109,7 +111,12 @@ impl Status {
                     .to_owned(),
             ),
         };
+        let catch_up = match quorum {
+            Ok(_) => CatchUp::read(&session.client).await,
+            Err(_) => CatchUp::default(),
+        };
         Ok(Status {
+            catch_up,
             cluster_id: session.client.view().cluster_id.clone(),
             health: read_health(session, &layout).await,
             layout,
@@ -175,13 +182,18 @@ impl Status {
     }
 
     fn write_health(&self, out: &mut impl Write) -> std::io::Result<()> {
-        for broker in self.layout.brokers.iter().filter(|it| it.is_degraded) {
+        for broker in &self.layout.brokers {
             let id = broker.node_id;
-            writeln!(
-                out,
-                "Broker {id} is degraded, and stays out of the ISRs that can do without it. The \
-                 active controller's log says why."
-            )?;
+            if broker.is_degraded {
+                writeln!(
+                    out,
+                    "Broker {id} is degraded, and stays out of the ISRs that can do without it. \
+                     The active controller's log says why."
+                )?;
+            }
+            if let Some(sentence) = self.catch_up.describe(broker) {
+                writeln!(out, "{sentence}")?;
+            }
         }
         for (id, health) in &self.health {
             if health.flags.is_impaired {
@@ -290,12 +302,15 @@ impl Status {
         let brokers = self.layout.brokers.iter().map(|broker| {
             let counts = self.counts(broker.node_id);
             let health = self.health.get(&broker.node_id);
+            let estimate = self.catch_up.of(broker.node_id);
             json!({
                 "node_id": broker.node_id,
                 "address": broker.address.to_string(),
                 "rack": broker.rack,
                 "is_fenced": broker.is_fenced,
                 "is_degraded": broker.is_degraded,
+                "lag_bytes": estimate.and_then(|it| it.lag_bytes),
+                "catch_up_ms": estimate.and_then(|it| it.catch_up_ms),
                 "is_impaired": health.map(|it| it.flags.is_impaired),
                 "offline_log_dirs": health.map(|it| &it.offline_log_dirs),
                 "leader_count": counts.leaders,

@@ -35,7 +35,8 @@ impl Controller {
 
     pub(super) fn describe_balance(&mut self, draft: &Draft) -> Result<ClusterReply, Rejection> {
         self.observe_conditions(draft)?;
-        let view = self.soft.balancer.describe(draft.now, &self.image);
+        let mut view = self.soft.balancer.describe(draft.now, &self.image);
+        self.describe_lags(&mut view);
         Ok(ClusterReply::Balance(Box::new(view)))
     }
 

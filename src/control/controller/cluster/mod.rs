@@ -23,6 +23,7 @@ mod health;
 mod heartbeats;
 mod invariants;
 mod isr;
+mod lag;
 mod partition_change;
 mod placer;
 mod reassignment;
@@ -39,7 +40,7 @@ mod tests;
 
 pub(super) use reassignment::without;
 pub use request::{
-    BrokerHealth, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
+    BrokerHealth, BrokerLag, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
     LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault, SlowBroker,
 };
 pub(super) use soft_state::{ClusterSettings, SoftState};

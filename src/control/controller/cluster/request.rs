@@ -1,8 +1,9 @@
 //! Requests to the active controller and their responses. They travel between nodes as JSON, and
 //! unknown fields are ignored: a field that is added later needs `#[serde(default)]`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::AddAssign;
 
 use ringlog_base::protocol::balance::{BalanceView, WithdrawalChange};
 use ringlog_base::types::{
@@ -168,9 +169,30 @@ pub struct BrokerHealth {
     /// The degraded brokers that do not keep up with the partitions that it leads.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lagging: Vec<NodeId>,
+    /// What it has measured of each broker's replicas outside the ISRs of those partitions.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lags: BTreeMap<NodeId, BrokerLag>,
     /// It has drained the leaders that a response asked for.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_drained: bool,
+}
+
+/// Sums over some of a broker's replicas that are outside their ISRs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct BrokerLag {
+    pub replica_count: usize,
+    /// What those that do not keep up lack.
+    pub bytes: u64,
+    /// What all have copied recently, because they share the broker's disks and link.
+    pub bytes_per_second: u64,
+}
+
+impl AddAssign for BrokerLag {
+    fn add_assign(&mut self, other: BrokerLag) {
+        self.replica_count = self.replica_count.saturating_add(other.replica_count);
+        self.bytes = self.bytes.saturating_add(other.bytes);
+        self.bytes_per_second = self.bytes_per_second.saturating_add(other.bytes_per_second);
+    }
 }
 
 /// A disk or a link that was much slower than two others in the same test.

@@ -7,6 +7,7 @@ mod degradation;
 mod elections;
 mod eligible;
 mod health;
+mod lag;
 mod mirrors;
 mod model;
 mod reassignment;

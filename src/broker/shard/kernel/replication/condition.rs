@@ -1,15 +1,17 @@
 //! A shard's part in the node's health checks: it reports on its replicas, and follows what shard 0
 //! concludes from all reports.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use ringlog_base::types::{DirectoryId, NodeId, Release, TopicIdPartition};
+use ringlog_control::controller::BrokerLag;
 use ringlog_machines::metadata::Degradation;
 use ringlog_machines::partition::Delay;
 use ringlog_settings::config::DegradationSettings;
 
 use super::brokers::SilentBroker;
+use super::lag::replica_lags;
 use crate::shard::kernel::core::{Core, Shard};
 
 /// What shard 0 has concluded about the node.
@@ -36,6 +38,8 @@ pub(in crate::shard) struct ShardReport {
     pub(in crate::shard) is_verified: bool,
     /// The degraded brokers that do not keep up with its leaders.
     pub(in crate::shard) lagging: BTreeSet<NodeId>,
+    /// The sums over the followers outside its leaders' ISRs.
+    pub(in crate::shard) lags: BTreeMap<NodeId, BrokerLag>,
 }
 
 impl Shard {
@@ -126,15 +130,18 @@ impl Core {
             });
         let is_eligible = |of| image.partition_extra(of).elr.contains(&self.config.node_id);
         let mut lagging = BTreeSet::new();
-        if image.degradations().next().is_some() {
-            for replica in replicas.iter().filter(|it| it.is_leader()) {
-                let leader = replica.leader();
-                let ids = leader.lagging_followers();
-                lagging.extend(ids.filter(|id| image.is_left_out(replica.partition(), *id)));
+        let mut lags: BTreeMap<NodeId, BrokerLag> = BTreeMap::new();
+        for lag in replicas.iter().flat_map(|it| replica_lags(&image, it)) {
+            if lag.is_degraded_and_behind {
+                lagging.insert(lag.node_id);
+            }
+            if let Some(measured) = lag.measured {
+                *lags.entry(lag.node_id).or_default() += measured;
             }
         }
         ShardReport {
             lagging,
+            lags,
             can_commit: can_commit.max(),
             silent_brokers: replication.brokers.silent(self),
             is_verified: replicas

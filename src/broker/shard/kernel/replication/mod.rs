@@ -9,6 +9,7 @@ pub(in crate::shard) mod condition;
 mod directories;
 mod fetcher;
 mod isr_changes;
+pub(in crate::shard) mod lag;
 mod pace;
 pub(in crate::shard) mod placement;
 pub(in crate::shard) mod pulse;
