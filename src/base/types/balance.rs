@@ -26,7 +26,7 @@ impl Withdrawal {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum MoveReason {
     Drain = 1,
-    /// Also for a failed disk.
+    /// Also for a failed disk, and for a degraded replica that keeps falling behind.
     DeadBroker = 2,
     Rack = 3,
     Disk = 4,

@@ -41,8 +41,8 @@ mod tiering;
 mod tests;
 
 pub use balance::{
-    DirectoryMove, DiskLoad, GeneratedCluster, LeaderTraffic, LoadReport, ReplicaLoad, counts,
-    racks,
+    DegradedLag, DirectoryMove, DiskLoad, GeneratedCluster, LeaderTraffic, LoadReport, ReplicaLoad,
+    counts, racks,
 };
 pub use brokers::bootstrap_records;
 pub use brokers::bootstrap_records_at;

@@ -6,12 +6,13 @@ use std::rc::Rc;
 
 use ringlog_base::types::TopicIdPartition;
 use ringlog_control::controller::{
-    DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad,
+    DegradedLag, DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad,
 };
 
 use super::node::ClusterNode;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::metadata::descriptors::replica_count_max;
+use crate::shard::kernel::replication::lag::replica_lags;
 use crate::shard::kernel::replication::status::copy_error;
 
 /// The replicas that a shard measures before it lets other work in.
@@ -25,6 +26,7 @@ const COPY_ERRORS_MAX: usize = 200;
 pub(in crate::shard) struct MeasuredReplicas {
     replicas: Vec<(TopicIdPartition, ReplicaLoad)>,
     copy_errors: Vec<(TopicIdPartition, String)>,
+    lags: Vec<DegradedLag>,
 }
 
 #[derive(Default)]
@@ -60,12 +62,14 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
     };
     let (measured_at, mut replicas) = (core.reactor().now(), Vec::new());
     let mut copy_errors = Vec::new();
+    let mut lags = Vec::new();
     for reply in core.ask_all(async |core| replica_loads(&core).await) {
         let Some(of_shard) = reply.await else {
             return;
         };
         replicas.extend(of_shard.replicas);
         copy_errors.extend(of_shard.copy_errors);
+        lags.extend(of_shard.lags);
     }
     // Disks come last, so that bytes that arrive in between count twice instead of never.
     let mut disks: BTreeMap<u64, DiskLoad> = BTreeMap::new();
@@ -92,6 +96,7 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
     report.directory_moves = directory_moves;
     copy_errors.truncate(COPY_ERRORS_MAX);
     report.copy_errors = copy_errors;
+    report.set_lags(lags);
     report.replica_count_max = replica_count_max(&core, &core.image());
     node.load.report.set(Some(report));
 }
@@ -111,6 +116,13 @@ pub(in crate::shard) async fn replica_loads(core: &Core) -> MeasuredReplicas {
             let traffic = led.map(|it| LeaderTraffic(it.leader_epoch, written, consumed));
             load.copy_errors
                 .extend(copy_error(core, &image, of).map(|it| (of, it)));
+            for lag in replica_lags(&image, &replica) {
+                if lag.is_degraded_and_behind {
+                    // A follower that does not even fetch gains no ground.
+                    let size = lag.measured.map_or(u64::MAX, |it| it.bytes);
+                    load.lags.push(DegradedLag(of, lag.node_id, size));
+                }
+            }
             load.replicas
                 .push((of, ReplicaLoad(replica.log().size_in_bytes(), traffic)));
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ringlog_base::types::{DirectoryId, Monotonic, NodeId, TopicId, TopicIdPartition};
 
 use super::planner::Imbalance;
-use super::progress::{Progress, Sizes, Stall};
+use super::progress::{LagTrend, Progress, Sizes, Stall};
 use super::report::{DirectoryMove, LeaderTraffic};
 
 /// The window stops doubling here, where it covers a daily cycle.
@@ -65,6 +65,8 @@ pub(super) struct History {
     pub(super) failed_since: BTreeMap<DirectoryId, Monotonic>,
     /// By partition and destination.
     pub(super) copies: BTreeMap<(TopicIdPartition, NodeId), Progress>,
+    /// The degraded replicas that are behind.
+    pub(super) lags: BTreeMap<(TopicIdPartition, NodeId), LagTrend>,
     /// The time in which a copy must gain on its source.
     pub(super) stall_period: Duration,
     /// When a broker's state last changed, or an operator reassigned a partition.

@@ -1,12 +1,14 @@
-//! Finds the replicas that count as lost, because their broker or their disk has not returned.
+//! Finds the replicas that count as lost, because their broker or their disk has not returned, or
+//! because they are degraded and keep falling behind.
 
 use std::time::Duration;
 
-use ringlog_base::types::{MoveReason, NodeId, Withdrawal};
+use ringlog_base::types::{MoveReason, NodeId, TopicIdPartition, Withdrawal};
 use ringlog_machines::metadata::PartitionImage;
 
 use super::history::History;
 use super::planner::Standing;
+use super::progress::LagTrend;
 use super::round::Round;
 
 /// An offline or stalled log directory of a running broker, with replicas that are out of sync.
@@ -71,6 +73,38 @@ impl Round {
             ));
         }
         self.failed = all;
+    }
+
+    /// Tracks a replica's lag, and returns whether it has not shrunk for a window.
+    pub(super) fn keeps_falling_behind(
+        &self,
+        of: TopicIdPartition,
+        id: NodeId,
+        history: &mut History,
+    ) -> bool {
+        let (state, broker) = (self.state(of), &self.members[self.indexes[&id]].condition);
+        if !broker.is_degraded || broker.withdrawal.is_some() || state.isr.contains(&id) {
+            return false;
+        }
+        let leader = self.indexes.get(&state.leader);
+        let report = leader.and_then(|it| self.members[*it].report.as_ref());
+        let Some(size) = report.and_then(|it| it.lag(of, id)) else {
+            return false;
+        };
+        let first = LagTrend::new(self.now, size);
+        let trend = history.lags.entry((of, id)).or_insert(first);
+        trend.update(self.now, size, self.planner.settings.window)
+    }
+
+    /// Forgets the replicas that are no longer behind, and explains the moves of the others.
+    pub(super) fn review_lags(&mut self, history: &mut History) {
+        history.lags.retain(|_, it| it.updated_at == self.now);
+        for (id, count) in &self.falling_behind_counts {
+            self.schedule.notes.push(format!(
+                "Replicas of the degraded broker {id} that keep falling behind, and count as dead: \
+                 {count}."
+            ));
+        }
     }
 
     /// Returns the reason to rebuild a replica that is lost, if the mode permits that.

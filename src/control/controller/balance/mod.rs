@@ -33,6 +33,6 @@ mod schedule;
 pub(super) use balancer::Balancer;
 pub(super) use conditions::{BrokerCondition, Conditions};
 pub use generated::GeneratedCluster;
-pub use report::{DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
+pub use report::{DegradedLag, DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
 pub(super) use running::{Revision, Verdict};
 pub(super) use schedule::Start;

@@ -1,4 +1,4 @@
-//! Judges whether a copy will end, from how it and its source grow.
+//! Judges whether a copy will end, or a replica catch up, from how it and its source grow.
 
 use std::time::Duration;
 
@@ -82,6 +82,45 @@ impl Progress {
             return Some(Stall::Stopped);
         }
         self.was_outpaced.then_some(Stall::Outpaced)
+    }
+}
+
+/// The periods of a window. A lag begins near 0, so its growth in the first one says little.
+const TREND_PERIOD_COUNT: u32 = 2;
+
+/// The lag of a replica that has been behind in every round.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LagTrend {
+    pub(super) updated_at: Monotonic,
+    began_at: Monotonic,
+    /// The bytes that it lacked at the start of the period.
+    first_size: u64,
+    /// The latest periods in a row in which it has not shrunk.
+    losing_count: u32,
+}
+
+impl LagTrend {
+    pub(super) fn new(now: Monotonic, size: u64) -> LagTrend {
+        LagTrend {
+            updated_at: now,
+            began_at: now,
+            first_size: size,
+            losing_count: 0,
+        }
+    }
+
+    /// Returns whether the lag has shrunk in no period of the last window, nor since.
+    pub(super) fn update(&mut self, now: Monotonic, size: u64, window: Duration) -> bool {
+        self.updated_at = now;
+        let has_shrunk = size < self.first_size;
+        if now.since(self.began_at) >= window / TREND_PERIOD_COUNT {
+            let earlier_count = self.losing_count;
+            *self = LagTrend::new(now, size);
+            if !has_shrunk {
+                self.losing_count = earlier_count.saturating_add(1);
+            }
+        }
+        self.losing_count >= TREND_PERIOD_COUNT && !has_shrunk
     }
 }
 

@@ -1,12 +1,17 @@
 //! A broker's report on its disks and replicas. Replicas are JSON arrays, to keep it small.
 
-use ringlog_base::types::{DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition};
+use ringlog_base::types::{
+    DirectoryId, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicIdPartition,
+};
 use serde::{Deserialize, Serialize};
 
 use super::progress::Sizes;
 
 /// The most replicas in one report. A partition that no replica reports is not moved.
 const REPLICA_COUNT_MAX: usize = 100_000;
+
+/// The most lags in one report. The others follow once these replicas have been replaced.
+const LAG_COUNT_MAX: usize = 1000;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LoadReport {
@@ -24,6 +29,9 @@ pub struct LoadReport {
     /// Why new replicas keep failing to fetch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copy_errors: Vec<(TopicIdPartition, String)>,
+    /// Sorted by partition and follower.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    lags: Vec<DegradedLag>,
     /// Sorted by topic and partition.
     topics: Vec<(TopicId, Vec<(PartitionIndex, ReplicaLoad)>)>,
 }
@@ -66,6 +74,10 @@ pub struct ReplicaLoad(pub u64, pub Option<LeaderTraffic>);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LeaderTraffic(pub LeaderEpoch, pub u64, pub u64);
 
+/// A partition that the broker leads, a degraded follower that is behind, and the bytes it lacks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct DegradedLag(pub TopicIdPartition, pub NodeId, pub u64);
+
 impl LoadReport {
     pub fn new(
         request: u64,
@@ -87,8 +99,21 @@ impl LoadReport {
             directory_moves: Vec::new(),
             replica_count_max: None,
             copy_errors: Vec::new(),
+            lags: Vec::new(),
             topics: topics.collect(),
         }
+    }
+
+    pub fn set_lags(&mut self, mut lags: Vec<DegradedLag>) {
+        lags.sort_unstable();
+        lags.truncate(LAG_COUNT_MAX);
+        self.lags = lags;
+    }
+
+    /// Returns the bytes that a degraded follower lacks, if it is behind.
+    pub(super) fn lag(&self, of: TopicIdPartition, id: NodeId) -> Option<u64> {
+        let index = self.lags.binary_search_by_key(&(of, id), |it| (it.0, it.1));
+        Some(self.lags[index.ok()?].2)
     }
 
     pub(super) fn copy_error(&self, of: TopicIdPartition) -> Option<&str> {

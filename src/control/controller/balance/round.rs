@@ -48,6 +48,8 @@ pub(super) struct Round {
     pub(super) racks: Racks,
     pub(super) running: Vec<Running>,
     pub(super) failed: BTreeMap<DirectoryId, FailedDirectory>,
+    /// The number of each degraded broker's replicas that keep falling behind.
+    pub(super) falling_behind_counts: BTreeMap<NodeId, usize>,
     topics: Vec<Arc<TopicImage>>,
     phase: Phase,
 }
@@ -72,6 +74,7 @@ impl Round {
             racks: Racks::of(image),
             running: Vec::new(),
             failed: BTreeMap::new(),
+            falling_behind_counts: BTreeMap::new(),
             topics: image.topics().cloned().collect(),
             phase: Phase::Read {
                 topic: 0,
@@ -336,12 +339,14 @@ impl Round {
                 self.planner.disks[disk].used += (partition.size - own_size as f64).max(0.0);
             }
             let is_kept = !extra.removing.contains(&id);
+            let slot = self.planner.planned.len() + target.len();
             if !state.isr.contains(&id) && member.has_failed(directory) {
                 let failed = self.failed.entry(directory).or_default();
                 failed.broker = replica.broker;
-                failed
-                    .slots
-                    .extend(is_kept.then_some(self.planner.planned.len() + target.len()));
+                failed.slots.extend(is_kept.then_some(slot));
+            } else if is_kept && self.keeps_falling_behind(of, id, history) {
+                self.planner.lost_slots.insert(slot);
+                *self.falling_behind_counts.entry(id).or_default() += 1;
             }
             if is_kept {
                 target.push(replica);
@@ -434,6 +439,7 @@ impl Round {
             MoveReason::Load
         };
         self.find_lost_directories(history);
+        self.review_lags(history);
         if last < MoveReason::Load {
             history.end_episode();
         }

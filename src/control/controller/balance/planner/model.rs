@@ -121,7 +121,7 @@ pub(crate) struct Planner {
     pub(crate) partitions: Vec<Partition>,
     pub(crate) original: Vec<Replica>,
     pub(crate) planned: Vec<Replica>,
-    /// The slots whose original replicas are on a disk that counts as lost.
+    /// The slots whose original replicas are on a lost disk, or keep falling behind.
     pub(crate) lost_slots: BTreeSet<usize>,
     /// The pairs of brokers of which either cannot connect to the other.
     pub(crate) disconnected: BTreeSet<(usize, usize)>,

@@ -1,5 +1,6 @@
 //! The balancer, with brokers that report a synthetic load.
 
+mod degraded;
 mod faults;
 mod random;
 
@@ -35,6 +36,8 @@ struct Loaded {
     firewalled: Option<NodeId>,
     /// The test cancels moves whose copies would break the rack rule.
     may_drop_copies: bool,
+    /// The bytes that degraded replicas of partitions 0 and 1 lack in a given second.
+    degraded_lag: fn(u64) -> Option<u64>,
     edit_report: fn(NodeId, &mut LoadReport),
 }
 
@@ -84,6 +87,7 @@ impl Loaded {
             failed: BTreeSet::new(),
             firewalled: None,
             may_drop_copies: false,
+            degraded_lag: |_| None,
             edit_report: |_, _| (),
         }
     }
@@ -128,8 +132,21 @@ impl Loaded {
         report
             .directory_moves
             .extend(self.ordered.iter().filter(|_| id == 1));
+        report.set_lags(self.lags(id));
         (self.edit_report)(id, &mut report);
         report
+    }
+
+    fn lags(&self, leader: NodeId) -> Vec<DegradedLag> {
+        let image = self.cluster.image();
+        let size = (self.degraded_lag)(self.cluster.now.0 / 1_000_000_000);
+        let led = all_partitions(image).filter(|(of, it)| of.partition < 2 && it.leader == leader);
+        let lags = led.filter_map(|(of, state)| {
+            let mut followers = state.replicas.iter();
+            let id = followers.find(|id| image.is_degraded(state, **id))?;
+            Some(DegradedLag(of, *id, size?))
+        });
+        lags.collect()
     }
 
     /// Returns the controller's request for a report.
@@ -171,6 +188,7 @@ impl Loaded {
             *self.written.entry(of.partition).or_default() += (self.rate)(of.partition, second);
             let mut isr = state.replicas.clone();
             isr.retain(|id| image.is_active(*id) && !self.failed.contains(id));
+            isr.retain(|id| !image.is_degraded(state, *id));
             if self.copies && isr.len() > state.isr.len() {
                 self.cluster.set_isr(of, &isr);
             }
