@@ -1,5 +1,8 @@
 //! One of three nodes is slow, while producers write to the partitions of all.
 
+mod distance;
+mod lag;
+
 use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::rc::Rc;
