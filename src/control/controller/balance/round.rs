@@ -344,7 +344,8 @@ impl Round {
                 let failed = self.failed.entry(directory).or_default();
                 failed.broker = replica.broker;
                 failed.slots.extend(is_kept.then_some(slot));
-            } else if is_kept && self.keeps_falling_behind(of, id, history) {
+            }
+            if is_kept && self.keeps_falling_behind(of, id, history) {
                 self.planner.lost_slots.insert(slot);
                 *self.falling_behind_counts.entry(id).or_default() += 1;
             }

@@ -26,12 +26,15 @@ pub(in crate::shard) fn replica_lags(image: &MetadataImage, replica: &Replica) -
     let lags = leader.follower_lags().filter_map(|lag| {
         let (node_id, state) = (lag.node_id, image.partition(of)?);
         let is_adding = image.partition_extra(of).adding.contains(&node_id);
-        if is_adding || state.isr.contains(&node_id) || !image.is_active(node_id) {
+        let is_degraded = image.is_degraded(state, node_id);
+        // A very slow disk stalls again and again, and its broker is fenced each time.
+        let is_watched = is_degraded || image.is_active(node_id);
+        if is_adding || !is_watched || state.isr.contains(&node_id) {
             return None;
         }
         Some(ReplicaLag {
             node_id,
-            is_degraded_and_behind: lag.is_behind && image.is_degraded(state, node_id),
+            is_degraded_and_behind: is_degraded && lag.is_behind,
             measured: in_bytes(replica, lag),
         })
     });

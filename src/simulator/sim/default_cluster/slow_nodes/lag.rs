@@ -6,9 +6,14 @@ const CATCH_UP_GAUGE: &str = "follower_catch_up_seconds";
 
 /// Returns a cluster whose victim has been falling behind for some time.
 fn with_growing_lag(seed: u64) -> Cluster {
-    let cluster = Cluster::under(seed, LIGHT, &["cluster.degradation.probation.ms=3000"]);
-    cluster.limit_disk(cluster.victim, 400_000);
-    cluster.rig.sim.run_for(15 * SECOND);
+    let load = Load {
+        size: 40_000,
+        ..LIGHT
+    };
+    let cluster = Cluster::under(seed, load, &["cluster.degradation.probation.ms=3000"]);
+    // A much slower disk would count as stalled.
+    cluster.limit_disk(cluster.victim, 2_000_000);
+    cluster.rig.sim.run_for(8 * SECOND);
     cluster.assert_left_out(cluster.victim);
     cluster
 }
@@ -20,7 +25,7 @@ fn a_needed_broker_stays_degraded_while_it_copies() {
         let (id, asked) = (cluster.victim, cluster.controller);
         let process = cluster.rig.node(cluster.other).process;
         cluster.rig.sim.kill(process);
-        cluster.rig.sim.run_for(15 * SECOND);
+        cluster.rig.sim.run_for(9 * SECOND);
         assert!(cluster.isr_count(asked, id) < TOPICS.len());
         assert_eq!(cluster.degraded(asked), [id]);
     }
