@@ -168,6 +168,7 @@ impl Shard {
         while !calls.is_stopped.get() && !limit.owner.as_ref().is_some_and(|it| it.is_unloaded()) {
             match self.attempt(request.clone()).await {
                 Err(failure) if retriable.contains(&failure.error) => {}
+                Err(failure) if self.is_too_early(&request, &failure) => {}
                 outcome => return outcome,
             }
             if reactor.now() >= limit.deadline {
@@ -183,6 +184,13 @@ impl Shard {
             KafkaErrorCode::COORDINATOR_NOT_AVAILABLE,
             message,
         ))
+    }
+
+    /// Returns whether the share coordinator has yet to learn of the partition to initialize.
+    fn is_too_early(&self, request: &ShareStateRequest, failure: &Failure) -> bool {
+        failure.error == KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            && matches!(request.call, ShareStateCall::Initialize { .. })
+            && self.core.image().partition(request.key.partition).is_some()
     }
 
     async fn attempt(&self, request: ShareStateRequest) -> StateOutcome {

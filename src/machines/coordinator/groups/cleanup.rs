@@ -1,4 +1,5 @@
-//! Applies a load and topic deletions to groups lazily, because there can be very many groups.
+//! Applies a load, deleted topics and added partitions to groups lazily, because there can be very
+//! many groups.
 //!
 //! **Invariant:** a group is brought up to date before each of its steps, so no request sees an
 //! offset of a deleted topic. A sweep in the backlog reaches the groups that get no requests.
@@ -17,7 +18,7 @@ pub(super) const LOADED: u64 = 0;
 
 /// The changes that some groups of one coordinator have not seen yet.
 pub(super) struct Cleanup {
-    /// Increases with each deletion of topics.
+    /// Increases whenever topics are deleted or partitions are added.
     version: u64,
     /// The version at which each topic was last deleted. It covers at most two sweeps.
     deleted_topics: BTreeMap<Arc<str>, u64>,
@@ -42,14 +43,15 @@ impl Cleanup {
         self.version
     }
 
-    pub(super) fn add_deleted_topics(&mut self, names: impl Iterator<Item = Arc<str>>) {
+    /// Records a change of the topics, which has deleted those in `deleted`.
+    pub(super) fn add_change(&mut self, deleted: impl Iterator<Item = Arc<str>>) {
         self.version += 1;
         self.deleted_topics
-            .extend(names.map(|name| (name, self.version)));
+            .extend(deleted.map(|name| (name, self.version)));
         self.restart_if_needed();
     }
 
-    /// Begins another sweep if none is running and topics were deleted since the last one began.
+    /// Begins another sweep if none is running and topics have changed since the last one began.
     pub(super) fn restart_if_needed(&mut self) {
         if self.cursor.is_none() {
             self.deleted_topics
@@ -74,7 +76,7 @@ impl Cleanup {
             is_deleted.then_some(|_: &Committed| true)
         });
         if let Membership::Share(group) = &mut group.membership {
-            group.forget_deleted_topics(context);
+            group.follow_topics(context);
         }
     }
 }

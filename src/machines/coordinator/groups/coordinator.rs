@@ -447,6 +447,14 @@ fn group_size(group_id: &str) -> usize {
     GROUP_SIZE + 2 * group_id.len()
 }
 
+/// Returns whether a change adds partitions to a topic that existed `before`.
+fn adds_partitions(delta: &MetadataDelta, before: &MetadataImage) -> bool {
+    delta.partitions_changed.iter().any(|changed| {
+        let topic = before.topic(changed.topic_id);
+        topic.is_some_and(|it| changed.partition as usize >= it.partitions.len())
+    })
+}
+
 /// Whether the log has no record of the group, as after a first request that was rejected.
 fn was_never_stored(group: &Group) -> bool {
     let Membership::Classic(classic) = &group.membership else {
@@ -622,14 +630,14 @@ impl StateMachine for GroupCoordinator {
         output: &mut Out,
     ) {
         let has_new_acls = !Arc::ptr_eq(&self.shared.image.security().acls, &image.security().acls);
-        self.shared.image = image;
+        let before = std::mem::replace(&mut self.shared.image, image);
         if has_new_acls || !delta.partitions_changed.is_empty() || !delta.topics_deleted.is_empty()
         {
             self.shared.topics_version += 1;
         }
-        if !delta.topics_deleted.is_empty() {
+        if !delta.topics_deleted.is_empty() || adds_partitions(delta, &before) {
             let names = delta.topics_deleted.values().map(|it| Arc::clone(&it.name));
-            self.cleanup.add_deleted_topics(names);
+            self.cleanup.add_change(names);
             self.clean_up(now, output);
         }
     }

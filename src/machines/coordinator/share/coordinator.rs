@@ -52,17 +52,18 @@ pub(super) struct Entry {
     pub(super) snapshot_offset: Offset,
     /// The updates after the snapshot.
     pub(super) update_count: usize,
-    /// The start offset with which this coordinator initialized the state epoch, or -1.
+    /// The start offset with which the state epoch was initialized. The log does not have it, so
+    /// after a load it is 0 or -1, the only ones that a group coordinator repeats by itself.
     initial_offset: Offset,
 }
 
 impl Entry {
     pub(super) fn new(current: Snapshot, snapshot_offset: Offset) -> Entry {
         Entry {
+            initial_offset: current.state.start_offset.min(0),
             current,
             snapshot_offset,
             update_count: 0,
-            initial_offset: -1,
         }
     }
 

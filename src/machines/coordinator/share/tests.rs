@@ -394,6 +394,16 @@ fn late_retries_do_not_undo_progress() {
 }
 
 #[test]
+fn a_late_retry_for_an_added_partition_does_not_undo_progress_after_a_load() {
+    let mut it = Harness::new(&[]);
+    it.call(initialize(1, 0)).unwrap();
+    it.call(write((1, 0), 5, &[])).unwrap();
+    it.restart();
+    it.call(initialize(1, 0)).unwrap();
+    assert_eq!(it.call(ShareStateCall::Read(0)), Ok(state((1, 0), 5, &[])));
+}
+
+#[test]
 fn batches_and_memory_are_limited() {
     let mut it = Harness::new(&["share.coordinator.memory.bytes=1048576"]);
     it.call(initialize(1, 0)).unwrap();

@@ -1,6 +1,6 @@
 //! The records of share groups. Each value has one version, which is flexible.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringlog_base::types::{ByteReader, TopicId};
 
@@ -10,6 +10,9 @@ use crate::coordinator::groups::consumer::Partitions;
 use crate::coordinator::groups::share::{Assigned, Subscription, TopicState, Topics};
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
+
+/// Ringlog's own tag for [`TopicState::original_count`]. Kafka and release 0.8.0 skip it.
+const ORIGINAL_COUNT_TAG: usize = 10_000;
 
 pub(in crate::coordinator::groups) fn group_epoch(group_id: &str, epoch: i32) -> Record {
     let mut value = writer();
@@ -121,38 +124,61 @@ fn write_topics(value: &mut Writer, topics: &Topics, set: fn(&TopicState) -> &BT
         value.string(&topic.name);
         value.length(set(topic).len());
         set(topic).iter().for_each(|&index| value.i32(index));
-        value.end();
+        let is_implied = topic.original_count == implied_count(topic);
+        let count = topic.original_count.to_be_bytes();
+        value.end_with_tags(&[(ORIGINAL_COUNT_TAG, (!is_implied).then_some(&count[..]))]);
     }
+}
+
+/// Returns the original partition count of a topic that is stored without one. In doubt, a
+/// partition counts as added, so that none of its records is skipped.
+fn implied_count(topic: &TopicState) -> i32 {
+    let last = topic.initialized.last().or(topic.initializing.last());
+    last.map_or(0, |index| index.saturating_add(1))
 }
 
 fn read_topic<'a>(
     value: &mut Reader<'_>,
     topics: &'a mut Topics,
-) -> Result<&'a mut TopicState, Unreadable> {
-    let topic = topics.entry(TopicId(value.raw()?)).or_default();
+) -> Result<(TopicId, &'a mut TopicState), Unreadable> {
+    let topic_id = TopicId(value.raw()?);
+    let topic = topics.entry(topic_id).or_default();
     topic.name = value.string()?;
-    Ok(topic)
+    Ok((topic_id, topic))
 }
 
 /// Kafka can list a topic or partition in several arrays. State that is in use takes precedence,
 /// so that it is neither initialized again nor deleted.
 pub(in crate::coordinator::groups) fn decode_topics(bytes: &[u8]) -> Result<Topics, Unreadable> {
     let (mut value, mut topics) = (reader(bytes)?, Topics::new());
+    let mut counts = BTreeMap::new();
+    let mut end_topic = |value: &mut Reader<'_>, topic_id: TopicId| {
+        value.tags(|tag, mut field| {
+            if tag == ORIGINAL_COUNT_TAG {
+                counts.insert(topic_id, field.i32()?.max(0));
+            }
+            Ok(())
+        })
+    };
     value.array(|value| {
-        let topic = read_topic(value, &mut topics)?;
+        let (topic_id, topic) = read_topic(value, &mut topics)?;
         topic.initializing.extend(value.array(Reader::i32)?);
-        value.end().map(drop)
+        end_topic(value, topic_id)
     })?;
     value.array(|value| {
-        let topic = read_topic(value, &mut topics)?;
+        let (topic_id, topic) = read_topic(value, &mut topics)?;
         topic.initialized.extend(value.array(Reader::i32)?);
         topic.initializing = &topic.initializing - &topic.initialized;
-        value.end().map(drop)
+        end_topic(value, topic_id)
     })?;
     value.array(|value| {
-        let topic = read_topic(value, &mut topics)?;
+        let (_, topic) = read_topic(value, &mut topics)?;
         topic.is_deleting = topic.initializing.is_empty() && topic.initialized.is_empty();
         value.end().map(drop)
     })?;
+    for (topic_id, topic) in &mut topics {
+        let stored = counts.get(topic_id).copied();
+        topic.original_count = stored.unwrap_or_else(|| implied_count(topic));
+    }
     Ok(topics)
 }

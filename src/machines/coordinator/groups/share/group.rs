@@ -1,6 +1,6 @@
 //! A share group's members and epochs.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ringlog_base::protocol::messages::TopicName;
 use ringlog_base::protocol::messages::share_group_describe_response::{
@@ -61,6 +61,8 @@ pub(in crate::coordinator::groups) struct ShareGroup {
     pub(in crate::coordinator::groups) members: BTreeMap<StrBytes, ShareMember>,
     pub(super) subscriptions: Subscriptions,
     pub(in crate::coordinator::groups) topics: Topics,
+    /// The topics that were missing while a member subscribed to them, and have no state yet.
+    pub(super) awaited_topics: BTreeSet<StrBytes>,
     /// The coordinator's `topics_version` when the targets were last checked; 0 forces a check.
     pub(super) topics_version: u64,
     /// Whether partitions may have changed since the latest assignment began.
@@ -151,6 +153,13 @@ impl ShareGroup {
     }
 
     pub(super) fn remove_members(&mut self, context: &mut Context<'_>, ids: &[StrBytes]) {
+        if ids.is_empty() {
+            return;
+        }
+        if !self.awaited_topics.is_empty() {
+            // A topic may have been created since the last heartbeat of its only subscriber.
+            self.add_partitions(context);
+        }
         for id in ids {
             let member = self.members.remove(id).expect("the member was looked up");
             self.subscriptions.remove(&member.subscription.topics);
@@ -162,19 +171,20 @@ impl ShareGroup {
                 context.write(subject.tombstone(context.group_id));
             }
         }
-        if !ids.is_empty() {
-            self.raise_epoch(context);
+        if self.members.is_empty() {
+            self.awaited_topics.clear();
         }
+        self.raise_epoch(context);
     }
 
-    /// Starts the sessions of a loaded group, and continues its unfinished work.
+    /// Starts the sessions of a loaded group. [`ShareGroup::follow_topics`] continues its work.
     pub(in crate::coordinator::groups) fn resume(&mut self, context: &mut Context<'_>) {
         let settings = context.settings().share.of_group(context.group_config());
         for member in self.members.values_mut() {
             member.session_deadline = context.deadline(settings.session_timeout_ms);
         }
-        self.forget_deleted_topics(context);
-        self.start_background_task(context);
+        // A subscription is stored together with the state of those of its topics that exist.
+        self.await_topics(&context.shared.image, |_| true);
     }
 
     pub(in crate::coordinator::groups) fn on_timer(&mut self, context: &mut Context<'_>) {
@@ -192,7 +202,7 @@ impl ShareGroup {
         match self.retry_at {
             Some(at) if context.is_due(at) => {
                 (self.retry_at, self.topics_version) = (None, 0);
-                self.start_background_task(context);
+                self.follow_topics(context);
             }
             Some(at) => context.wake_by(at),
             None => {}

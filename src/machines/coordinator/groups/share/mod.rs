@@ -4,6 +4,10 @@
 //! their state. It records its intent first, then emits a [`ShareTask`] for the driver, and records
 //! the result afterwards. A coordinator that loads an unfinished intent repeats the task.
 //!
+//! `share.auto.offset.reset` applies only to partitions that existed before the group used their
+//! topic. All others start at offset 0, because each of their records is newer than the group's
+//! interest in them (KAFKA-20742).
+//!
 //! **Invariants:** a partition is assigned only after its state is initialized, and a group has at
 //! most one task at a time.
 //!

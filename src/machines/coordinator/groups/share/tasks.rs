@@ -13,6 +13,7 @@ use crate::coordinator::groups::records::{Subject, share as record};
 use crate::coordinator::groups::request::{Client, GroupCall, GroupRequest};
 use crate::coordinator::machine::{Failure, Token};
 use crate::coordinator::share::{ShareStateCall, unknown_partition};
+use crate::metadata::MetadataImage;
 
 /// The pause before failed background work is repeated.
 const RETRY_INTERVAL_MS: i32 = 2000;
@@ -34,6 +35,8 @@ pub(in crate::coordinator::groups) struct TopicState {
     pub(in crate::coordinator::groups) initializing: BTreeSet<PartitionIndex>,
     pub(in crate::coordinator::groups) initialized: BTreeSet<PartitionIndex>,
     pub(in crate::coordinator::groups) is_deleting: bool,
+    /// The partitions that the topic had when the group began to use it.
+    pub(in crate::coordinator::groups) original_count: PartitionIndex,
 }
 
 pub(in crate::coordinator::groups) type Topics = BTreeMap<TopicId, TopicState>;
@@ -45,6 +48,11 @@ impl TopicState {
 
     fn has(&self, index: PartitionIndex) -> bool {
         self.initialized.contains(&index) || self.initializing.contains(&index)
+    }
+
+    /// Returns the first start offset of a partition, or -1 for `share.auto.offset.reset`.
+    fn start_offset(&self, index: PartitionIndex) -> Offset {
+        if index < self.original_count { -1 } else { 0 }
     }
 }
 
@@ -93,14 +101,30 @@ impl ShareGroup {
         context.write(record::topics(context.group_id, &self.topics));
     }
 
+    /// Forgets deleted topics, initializes added partitions, and continues unfinished work. It
+    /// needs no member, so an empty group shows the backlog of an added partition too.
+    pub(in crate::coordinator::groups) fn follow_topics(&mut self, context: &mut Context<'_>) {
+        self.forget_deleted_topics(context);
+        let mut added = Vec::new();
+        for (&id, state) in self.topics.iter().filter(|(_, it)| !it.is_deleting) {
+            let topic = context.shared.image.topic(id);
+            let count = topic.map_or(0, |it| it.partitions.len() as i32);
+            added.extend((state.original_count..count).map(|index| partition(id, index)));
+        }
+        self.initialize(context, added);
+    }
+
     /// Forgets topics that no longer exist. The share coordinators delete their state themselves.
-    pub(in crate::coordinator::groups) fn forget_deleted_topics(
-        &mut self,
-        context: &mut Context<'_>,
-    ) {
-        let count = self.topics.len();
-        self.topics
-            .retain(|id, _| context.shared.image.topic(*id).is_some());
+    fn forget_deleted_topics(&mut self, context: &mut Context<'_>) {
+        let (count, image) = (self.topics.len(), &context.shared.image);
+        for (_, deleted) in self
+            .topics
+            .extract_if(.., |id, _| image.topic(*id).is_none())
+        {
+            if !self.members.is_empty() {
+                self.awaited_topics.insert(deleted.name);
+            }
+        }
         if self.topics.len() < count {
             self.store_topics(context);
         }
@@ -133,13 +157,19 @@ impl ShareGroup {
             partition,
         } in partitions
         {
-            let topic = self.topics.entry(topic_id).or_insert_with(|| TopicState {
-                name: own(context
-                    .shared
-                    .image
-                    .topic(topic_id)
-                    .map_or("", |it| &*it.name)),
-                ..TopicState::default()
+            let topic = self.topics.entry(topic_id).or_insert_with(|| {
+                let topic = context.shared.image.topic(topic_id);
+                let topic = topic.expect("the caller has looked up the partition");
+                let original_count = if self.awaited_topics.contains(topic.name.as_bytes()) {
+                    0
+                } else {
+                    topic.partitions.len() as i32
+                };
+                TopicState {
+                    name: own(&topic.name),
+                    original_count,
+                    ..TopicState::default()
+                }
             });
             topic.initializing.insert(partition);
         }
@@ -150,7 +180,7 @@ impl ShareGroup {
     /// Begins to initialize the new partitions of the subscribed topics.
     pub(super) fn add_partitions(&mut self, context: &mut Context<'_>) {
         let names = self.subscriptions.topics();
-        context.output.add_work(2 * names.len());
+        context.output.add_work(3 * names.len());
         let image = Arc::clone(&context.shared.image);
         let mut partitions = Vec::new();
         for topic in names.filter_map(|name| image.topic_by_name(name)) {
@@ -160,6 +190,27 @@ impl ShareGroup {
                 partitions.extend((0..count as i32).map(|index| partition(id, index)));
             }
         }
+        self.initialize(context, partitions);
+        let awaited = std::mem::take(&mut self.awaited_topics);
+        self.await_topics(&image, |name| awaited.contains(name));
+    }
+
+    /// Lists the subscribed topics that do not exist, and those without state that `is_newer` than
+    /// their subscription.
+    pub(super) fn await_topics(
+        &mut self,
+        image: &MetadataImage,
+        is_newer: impl Fn(&StrBytes) -> bool,
+    ) {
+        let awaited = self.subscriptions.topics().filter(|name| {
+            let topic = image.topic_by_name(name);
+            topic.is_none_or(|it| is_newer(name) && !self.topics.contains_key(&it.topic_id))
+        });
+        self.awaited_topics = awaited.cloned().collect();
+    }
+
+    /// Begins to initialize those of the partitions that have no state.
+    fn initialize(&mut self, context: &mut Context<'_>, partitions: Vec<TopicIdPartition>) {
         context.output.add_work(partitions.len());
         match self.mark_initializing(context, partitions) {
             Ok(()) => self.start_background_task(context),
@@ -190,7 +241,7 @@ impl ShareGroup {
             topic
                 .initializing
                 .iter()
-                .map(move |&index| (partition(id, index), -1))
+                .map(move |&index| (partition(id, index), topic.start_offset(index)))
         });
         let offsets: BTreeMap<_, _> = offsets.collect();
         let deleting = self.topics.iter().filter(|(_, topic)| topic.is_deleting);
@@ -325,6 +376,7 @@ impl ShareGroup {
             topic.initializing.clear();
             topic.initialized.clear();
             topic.is_deleting = true;
+            topic.original_count = 0;
         }
         if !ids.is_empty() {
             self.store_topics(context);

@@ -46,6 +46,19 @@ pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
+pub(super) fn new_partition(topic_id: TopicId, partition: i32) -> MetadataRecord {
+    MetadataRecord::Partition(PartitionRecord {
+        topic_id,
+        partition,
+        replicas: vec![1],
+        isr: vec![1],
+        leader: 1,
+        leader_epoch: 0,
+        partition_epoch: 0,
+        directories: vec![DirectoryId::UNASSIGNED],
+    })
+}
+
 pub(super) struct Harness {
     pub(super) coordinator: GroupCoordinator,
     pub(super) log: Vec<Record>,
@@ -207,18 +220,7 @@ impl Harness {
 
     pub(super) fn create_topic(&mut self, name: &str, topic_id: TopicId, partition_count: i32) {
         let name = name.into();
-        let partitions = (0..partition_count).map(|partition| {
-            MetadataRecord::Partition(PartitionRecord {
-                topic_id,
-                partition,
-                replicas: vec![1],
-                isr: vec![1],
-                leader: 1,
-                leader_epoch: 0,
-                partition_epoch: 0,
-                directories: vec![DirectoryId::UNASSIGNED],
-            })
-        });
+        let partitions = (0..partition_count).map(|index| new_partition(topic_id, index));
         self.change_metadata(
             [MetadataRecord::Topic(TopicRecord { topic_id, name })]
                 .into_iter()

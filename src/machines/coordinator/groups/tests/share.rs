@@ -104,6 +104,72 @@ fn partitions_are_assigned_after_their_state_is_initialized() {
 }
 
 #[test]
+fn an_added_partition_starts_at_its_first_record_also_after_a_failover() {
+    let mut it = used_group();
+    share(&mut it, "a", 0).unwrap();
+    it.change_metadata([new_partition(T, 4)]);
+    assert_eq!(share(&mut it, "a", 4), Ok((4, None)));
+    assert_eq!(calls(&it), [(4, initialize(4, 0))]);
+    it.restart();
+    assert_eq!(calls(&it), [(4, initialize(4, 0))]);
+    it.finish_task(ShareFailures::new());
+    assert_eq!(share(&mut it, "a", 4), Ok((5, Some(vec![0, 1, 2, 3, 4]))));
+}
+
+#[test]
+fn an_empty_group_initializes_partitions_that_are_added_with_or_without_a_coordinator() {
+    let mut it = used_group();
+    it.change_metadata([new_partition(T, 4)]);
+    assert_eq!(calls(&it), [(4, initialize(3, 0))]);
+    it.finish_task(ShareFailures::new());
+    let unseen = new_partition(T, 5);
+    it.image.apply(&unseen, &mut Default::default()).unwrap();
+    it.restart();
+    assert_eq!(calls(&it), [(5, initialize(3, 0))]);
+}
+
+#[test]
+fn a_failover_tells_unfinished_first_partitions_from_added_ones() {
+    let mut it = Harness::new(&[]);
+    share(&mut it, "a", 0).unwrap();
+    it.change_metadata([new_partition(T, 4)]);
+    it.finish_task(failing(3, KafkaErrorCode::COORDINATOR_NOT_AVAILABLE));
+    it.restart();
+    assert_eq!(calls(&it), [(3, initialize(2, -1)), (4, initialize(2, 0))]);
+}
+
+#[test]
+fn resetting_one_partition_does_not_replay_the_others() {
+    let mut it = Harness::new(&[]);
+    it.send(GroupCall::AlterShareOffsets([(of_t(1), 7)].into()));
+    it.finish_task(ShareFailures::new());
+    it.restart();
+    assert_eq!(calls(&it), []);
+    share(&mut it, "a", 0).unwrap();
+    assert_eq!(calls(&it), [0, 2, 3].map(|it| (it, initialize(3, -1))));
+}
+
+#[test]
+fn a_topic_that_is_created_under_a_subscriber_starts_at_its_first_record() {
+    for has_failover in [false, true] {
+        let mut it = Harness::new(&[]);
+        let joined: ShareGroupHeartbeatResponse = it.call(heartbeat("a", 0, &["u"])).unwrap();
+        let mut epoch = joined.member_epoch;
+        for topic_id in [U, TopicId([3; 16])] {
+            it.create_topic("u", topic_id, 1);
+            if has_failover {
+                it.restart();
+            }
+            (epoch, _) = share(&mut it, "a", epoch).unwrap();
+            assert_eq!(calls(&it), [(0, initialize(epoch, 0))]);
+            it.finish_task(ShareFailures::new());
+            it.delete_topic(topic_id);
+            it.pass(1);
+        }
+    }
+}
+
+#[test]
 fn a_large_assignment_is_computed_by_the_driver_after_the_interval() {
     let mut it = Harness::new(&[OFFLOADED]);
     assert_eq!(share(&mut it, "a", 0), Ok((1, Some(vec![]))));
