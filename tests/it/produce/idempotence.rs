@@ -1,5 +1,6 @@
 //! Idempotent producers: a retry is answered with the original offset, a gap is an error.
 
+use bytes::Bytes;
 use nix::sys::signal::Signal;
 use ringlog::types::ErrorCode::{self, InvalidProducerEpoch, OutOfOrderSequenceNumber};
 
@@ -212,4 +213,67 @@ fn a_refused_batch_leaves_no_mark() {
     assert_eq!(refused.error_code, code(ErrorCode::MessageTooLarge));
     let small = sequenced(producer, 0, &["x"]);
     assert_eq!(produce(&mut wire, &topic, 0, &small), 0);
+}
+
+/// Returns the error code for a batch to partition 0.
+fn error_of(wire: &mut Wire, version: i16, topic: &Topic, records: &Bytes) -> i16 {
+    produce_in(wire, version, ACKS_ALL, topic, 0, records).error_code
+}
+
+#[test]
+fn a_batch_waits_for_a_first_one_that_is_split_or_corrupt() {
+    let broker = TestBroker::start(&[]);
+    let mut wire = broker.connect();
+    for error in [ErrorCode::MessageTooLarge, ErrorCode::CorruptMessage] {
+        let name = format!("{error:?}");
+        let topic = create(&mut wire, &name, 1, &[("max.message.bytes", "1000")]);
+        let producer = new_producer(&mut wire);
+        let first = if error == ErrorCode::MessageTooLarge {
+            sequenced(producer, 0, &["x".repeat(600), "y".repeat(600)])
+        } else {
+            let mut flipped = sequenced(producer, 0, &["x", "y"]).to_vec();
+            *flipped.last_mut().unwrap() ^= 1;
+            flipped.into()
+        };
+        let rejected = error_of(&mut wire, PRODUCE_VERSION, &topic, &first);
+        assert_eq!(rejected, code(error));
+        let early = send(&mut wire, &topic, producer, 2);
+        assert_eq!(early, Err(OutOfOrderSequenceNumber), "{name}");
+        for (sequence, value) in [(0, "x"), (1, "y")] {
+            produce(
+                &mut wire,
+                &topic,
+                0,
+                &sequenced(producer, sequence, &[value]),
+            );
+        }
+        assert_eq!(send(&mut wire, &topic, producer, 2), Ok(2));
+    }
+}
+
+#[test]
+fn a_batch_waits_for_a_first_one_that_arrived_before_its_topic() {
+    const BY_NAME: i16 = 12;
+    let broker = TestBroker::start(&[]);
+    let mut wire = broker.connect();
+    let producer = new_producer(&mut wire);
+    let [first, second] = [0, 1].map(|sequence| sequenced(producer, sequence, &["x"]));
+    let missing = Topic::unknown();
+    let rejected = error_of(&mut wire, BY_NAME, &missing, &first);
+    assert_eq!(rejected, code(ErrorCode::UnknownTopicOrPartition));
+    let topic = create(&mut wire, &missing.name, 1, &[]);
+    let errors = [&second, &first, &second].map(|it| error_of(&mut wire, BY_NAME, &topic, it));
+    assert_eq!(errors, [code(OutOfOrderSequenceNumber), 0, 0]);
+}
+
+#[test]
+fn a_batch_does_not_wait_for_a_first_one_that_no_client_sends_again() {
+    let broker = TestBroker::start(&[]);
+    let mut wire = broker.connect();
+    let topic = create(&mut wire, "t", 1, &[("max.message.bytes", "1000")]);
+    let producer = new_producer(&mut wire);
+    let indivisible = sequenced(producer, 0, &["x".repeat(2000)]);
+    let rejected = error_of(&mut wire, PRODUCE_VERSION, &topic, &indivisible);
+    assert_eq!(rejected, code(ErrorCode::MessageTooLarge));
+    assert_eq!(send(&mut wire, &topic, producer, 1), Ok(0));
 }

@@ -7,6 +7,10 @@
 //!
 //! From v10, NOT_LEADER_OR_FOLLOWER comes with the current leader and its address (KIP-951).
 //!
+//! If a producer's first batch gets a retriable error, or MESSAGE_TOO_LARGE and can be split, its
+//! later batches get OUT_OF_ORDER_SEQUENCE_NUMBER until it is sent again. Kafka accepts them, and
+//! then rejects the first.
+//!
 //! Internal topics such as `__consumer_offsets` and `__transaction_state` reject every batch with
 //! INVALID_TOPIC_EXCEPTION.
 //!
@@ -177,6 +181,10 @@ async fn validate_all(
                 topic_id,
                 partition: data.index,
             };
+            if let EntryState::Complete(rejected) = &state {
+                let (shard, records) = (&call.node.shard, sent.bytes(frame));
+                shard.add_rejected_batch(partition, &topic.name, records, rejected.error);
+            }
             entries.push(ProduceEntry::new(partition, state));
             if is_timed && reactor.now().since(began) > VALIDATION_TIME_MAX {
                 reactor.yield_now().await;

@@ -25,6 +25,7 @@ use super::metadata::published::Published;
 use super::metadata::state::MetadataState;
 use super::progress::StartupProgress;
 use super::replicas::cleaner::Cleaner;
+use super::replicas::early_rejections::EarlyRejections;
 use super::replicas::producer_budget::ProducerUsage;
 use super::replicas::state::{OfflinePartitions, Replicas};
 use super::replicas::verification::{VerifiedTimes, Verifier};
@@ -48,6 +49,7 @@ pub(in crate::shard) struct KernelPlan {
     clock: ClockGuard,
     producer_usage: ProducerUsage,
     verified_times: VerifiedTimes,
+    early_rejections: EarlyRejections,
     pub(in crate::shard) broken: Broken,
     pub(in crate::shard) broken_replication: Option<BrokenReplication>,
     throttles: Throttles,
@@ -72,6 +74,7 @@ impl KernelPlan {
             clock: ClockGuard::default(),
             producer_usage: ProducerUsage::default(),
             verified_times: VerifiedTimes::new(config.log_dirs.len()),
+            early_rejections: EarlyRejections::default(),
             broken: Broken::default(),
             broken_replication: None,
             throttles: Throttles::default(),
@@ -124,7 +127,7 @@ impl Core {
             probe: RefCell::new(None),
             connection_sampler: OnceCell::new(),
             metadata: MetadataState::new(&plan.config, plan.published),
-            replicas: Replicas::new(plan.offline, plan.producer_usage),
+            replicas: Replicas::new(plan.offline, plan.producer_usage, plan.early_rejections),
             cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
             clock: plan.clock,
             verifier: Verifier::new(plan.verified_times),

@@ -175,14 +175,20 @@ impl Core {
         append: Append<'_>,
     ) -> Result<(), Rejection> {
         // Not even a roll may touch a follower's log, which may be in the middle of a truncation.
-        if !replica.is_leader() {
-            return Err(NOT_LEADER);
+        let rejection = if replica.is_leader() {
+            self.refusal(replica, &append)
+        } else {
+            Some(NOT_LEADER)
+        };
+        let Some(rejection) = rejection else {
+            replica.append(self, append);
+            return Ok(());
+        };
+        // A draining replica's own record of rejected batches ends with it.
+        if append.origin.is_client() && [NOT_LEADER, DRAINING].contains(&rejection) {
+            self.add_early_rejection(replica.partition(), append.batch.header);
         }
-        if let Some(rejection) = self.refusal(replica, &append) {
-            return Err(rejection);
-        }
-        replica.append(self, append);
-        Ok(())
+        Err(rejection)
     }
 
     /// Returns why a batch cannot be appended now, if it cannot.
@@ -210,11 +216,27 @@ impl Core {
         if !append.origin.is_client() {
             return rejection;
         }
+        if self.follows_early_rejection(replica, header) {
+            return rejection.or(Some(AFTER_REJECTED));
+        }
         let (known, refused) = (&log.state().producers, &replica.state.refused_producers);
         // A batch that skips its predecessor is not the producer's first.
         let is_first_rejected = rejection.is_some_and(|it| it != NEW_LEADER);
         let has_gap = refused.has_gap(header.producer(), known, is_first_rejected);
         rejection.or(has_gap.then_some(AFTER_REJECTED))
+    }
+
+    /// Returns whether a batch follows a first one that was rejected before it reached `replica`.
+    fn follows_early_rejection(&self, replica: &Replica, header: &BatchHeader) -> bool {
+        let (rejections, partition) = (&self.replicas.early_rejections, replica.partition());
+        let producer = header.producer();
+        let Some(producer) = producer.filter(|it| rejections.may_have(it, partition.partition))
+        else {
+            return false;
+        };
+        let (now, log) = (self.reactor.recent(), replica.log());
+        let is_known = log.state().producers.get(producer.id).is_some();
+        rejections.has_gap(now, partition, &log.partition().topic, &producer, is_known)
     }
 
     fn cluster_refusal(&self, replica: &Replica, append: &Append<'_>) -> Option<Rejection> {

@@ -6,6 +6,7 @@ pub(in crate::shard) mod cleaner;
 pub(in crate::shard) mod delete_records;
 pub(in crate::shard) mod describe;
 mod drain;
+pub(in crate::shard) mod early_rejections;
 pub(in crate::shard) mod enlistment;
 mod follower_write;
 mod handover;

@@ -116,7 +116,8 @@ impl ProduceCall {
         match acks.and_then(|_| core.serving(&entry.partition)) {
             Ok(replica) => Some(replica),
             Err(error) => {
-                entry.take_batch();
+                let batch = entry.take_batch();
+                core.add_early_rejection(entry.partition, &batch.header);
                 drop(entries);
                 self.complete(core, slot, ProduceResult::failed(error, None));
                 None

@@ -2,7 +2,8 @@
 //!
 //! A partition accepts any sequence from an unknown producer, because its earlier batches may have
 //! been deleted. If one batch were rejected and the next accepted, every retry of the first would
-//! be out of order, and its records would be lost.
+//! be out of order, and its records would be lost. [`super::early_rejections`] has the batches that
+//! were rejected without an open leader.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -50,7 +51,7 @@ impl RefusedProducers {
 
 /// Returns whether a batch comes after another one of its producer. Sequences restart in a new
 /// epoch, and wrap to 0 after the largest.
-fn is_behind(first: &Producer, producer: &Producer) -> bool {
+pub(super) fn is_behind(first: &Producer, producer: &Producer) -> bool {
     let distance = producer.base_sequence.wrapping_sub(first.base_sequence) & i32::MAX;
     (first.id, first.epoch) == (producer.id, producer.epoch)
         && (1..=i32::MAX / 2).contains(&distance)

@@ -11,6 +11,7 @@ use ringlog_machines::partition::LeaderEffect;
 use ringlog_runtime::io::Notify;
 
 use super::blocked_retention::BlockWarnings;
+use super::early_rejections::EarlyRejections;
 use super::handover::Handovers;
 use super::moves::Moves;
 use super::partition_map::PartitionMap;
@@ -31,6 +32,7 @@ pub(in crate::shard) struct Replicas {
     pub(super) progressed: RefCell<Vec<TopicIdPartition>>,
     pub(super) progress: Notify,
     pub(super) producers: ProducerBudget,
+    pub(super) early_rejections: EarlyRejections,
     pub(super) block_warnings: BlockWarnings,
     pub(super) moves: Moves,
     pub(super) handovers: Handovers,
@@ -62,9 +64,11 @@ impl Replicas {
     pub(in crate::shard) fn new(
         offline_on_node: OfflinePartitions,
         producers: ProducerUsage,
+        early_rejections: EarlyRejections,
     ) -> Replicas {
         Replicas {
             producers: ProducerBudget::new(producers),
+            early_rejections,
             offline_on_node,
             ..Replicas::default()
         }
