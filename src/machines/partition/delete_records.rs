@@ -12,7 +12,7 @@ impl Leader {
     /// watermark), as Kafka's `Partition.deleteRecordsOnLeader`. An offset below the start changes
     /// nothing and is no error.
     ///
-    /// `POLICY_VIOLATION` where `cleanup.policy` has no `delete` (`is_deletable`),
+    /// `POLICY_VIOLATION` unless the topic `is_deletable`, which an only compacted one is not,
     /// `OFFSET_OUT_OF_RANGE` for another negative offset and beyond the high watermark, or the
     /// partition's error while it does not lead.
     #[doc(hidden)]

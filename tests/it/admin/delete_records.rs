@@ -151,6 +151,16 @@ fn each_partition_has_its_own_answer() {
 }
 
 #[test]
+fn a_topic_without_a_cleanup_policy_can_be_trimmed() {
+    let broker = TestBroker::start(&[]);
+    let mut wire = broker.connect();
+    let topic = create(&mut wire, "t", 1, &[("cleanup.policy", "")]);
+    produce(&mut wire, &topic, 0, &batch(&["a", "b", "c"]));
+    assert_eq!(delete_records_in(&mut wire, VERSION, "t", 0, 2), (0, 2));
+    assert_eq!(start_offset(&mut wire, &topic, 0), 2);
+}
+
+#[test]
 fn a_start_within_a_batch_hides_its_first_records() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();

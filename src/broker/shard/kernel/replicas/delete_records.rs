@@ -71,7 +71,10 @@ async fn delete(
     let replica = core.serving(&item.partition)?;
     let before = {
         let config = core.topic_config(item.partition.topic_id);
-        let is_deletable = config.is_some_and(|it| it.cleanup_policy.delete && !it.is_reserved);
+        let is_deletable = config.is_some_and(|it| {
+            let is_only_compacted = it.cleanup_policy.compact && !it.cleanup_policy.delete;
+            !is_only_compacted && !it.is_reserved
+        });
         replica
             .leader()
             .check_delete_records(item.before_offset, is_deletable)?
