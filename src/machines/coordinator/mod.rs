@@ -27,6 +27,6 @@ mod wire;
 
 pub use machine::{Failure, Loader, Now, StateMachine, Token, WORK_PER_SLICE};
 pub use memory::MemoryBudget;
-pub use pattern::compile_pattern;
+pub use pattern::NamePattern;
 pub use replay::Replay;
 pub use runtime::Runtime;

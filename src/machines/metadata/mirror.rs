@@ -171,7 +171,7 @@ impl TopicSelection {
 
 /// Compiles a mirror's pattern for topics or groups.
 pub fn mirror_pattern(regex: &str) -> Result<Regex, PatternError> {
-    let pattern = Pattern::parse(regex, Dialect::Re2)?;
+    let pattern = Pattern::parse(regex, Dialect::Re2)?.without_captures();
     pattern.with_compiled_size_max(COMPILED_SIZE_MAX).whole()
 }
 

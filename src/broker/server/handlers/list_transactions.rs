@@ -9,10 +9,10 @@ use ringlog_base::protocol::messages::list_transactions_response::TransactionSta
 use ringlog_base::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::compile_pattern;
 use ringlog_machines::coordinator::transactions::{
     STATE_NAMES, Summary, TransactionCall, TransactionResponse,
 };
+use ringlog_machines::coordinator::{NamePattern, WORK_PER_SLICE};
 use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
 
 use crate::server::authorization::{AclOperation, Resource};
@@ -35,11 +35,14 @@ async fn list(
     let states: BTreeSet<&str> = request.state_filters.iter().map(|it| &**it).collect();
     let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|it| it.0).collect();
     let pattern = request.transactional_id_pattern.as_deref();
-    let pattern = pattern.filter(|it| !it.is_empty()).map(compile_pattern);
+    let pattern = pattern
+        .filter(|it| !it.is_empty())
+        .map(NamePattern::compile);
     let pattern = pattern.transpose();
     let pattern = pattern.map_err(|_| KafkaErrorCode::INVALID_REGULAR_EXPRESSION)?;
     let (now, duration_ms) = (call.node.reactor.wall_clock(), request.duration_filter);
-    let is_listed = |it: &Summary| {
+    let work = pattern.as_ref().map_or(1, NamePattern::match_work);
+    let is_listed = |it: &&Summary| {
         let id = &it.transactional_id;
         (states.is_empty() || states.contains(it.state))
             && (producers.is_empty() || producers.contains(&it.producer_id))
@@ -61,18 +64,21 @@ async fn list(
             Err(KafkaErrorCode::NOT_COORDINATOR) => continue,
             Err(error) => return Err(error),
         };
-        shard.pace_coordinator_message(summaries.len()).await;
-        let listed = summaries.into_iter().filter(is_listed).map(to_wire);
-        let part = ListTransactionsResponse::default().with_transaction_states(listed.collect());
+        let mut listed = Vec::new();
+        for slice in summaries.chunks(WORK_PER_SLICE.div_ceil(work)) {
+            shard.pace_coordinator_message(slice.len() * work).await;
+            listed.extend(slice.iter().filter(is_listed).map(to_wire));
+        }
+        let part = ListTransactionsResponse::default().with_transaction_states(listed);
         let part = call.admit(part).map_err(|failure| failure.error)?;
         response.transaction_states.extend(part.transaction_states);
     }
     Ok(response)
 }
 
-fn to_wire(summary: Summary) -> TransactionState {
+fn to_wire(summary: &Summary) -> TransactionState {
     TransactionState::default()
-        .with_transactional_id(summary.transactional_id.into())
+        .with_transactional_id(summary.transactional_id.clone().into())
         .with_producer_id(summary.producer_id.into())
         .with_transaction_state(StrBytes::from_static_str(summary.state))
 }

@@ -14,6 +14,7 @@ mod class;
 mod escape;
 mod replacement;
 mod set;
+mod shape;
 #[cfg(test)]
 mod tests;
 mod translate;

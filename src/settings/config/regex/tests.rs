@@ -24,7 +24,10 @@ fn patterns_match_as_in_java_or_are_rejected_by_name() {
             continue;
         };
         let regex = compiled.expect(line);
+        let plain = Pattern::parse(&pattern, dialect).and_then(|it| it.without_captures().whole());
+        let plain = plain.expect(line);
         for (text, expected) in matches {
+            assert_eq!(plain.is_match(&text), expected.is_some(), "{pattern}");
             let groups = regex.captures(&text).map(|groups| {
                 let groups = groups.iter().skip(1);
                 groups.map(|it| Some(it?.as_str().to_owned())).collect()
@@ -54,5 +57,29 @@ fn size_and_nesting_are_limited() {
         let compiled = Pattern::parse(&pattern, Dialect::Java).and_then(|it| it.whole());
         let message = compiled.unwrap_err().to_string();
         assert!(message.contains("too deeply") || message.contains("longer"));
+    }
+}
+
+#[test]
+fn a_pattern_for_names_can_drop_its_captures() {
+    let pattern = Pattern::parse(r"(a)(?P<n>(b|\())(?:c)(?m:$)", Dialect::Re2).unwrap();
+    let regex = pattern.without_captures().whole().unwrap();
+    assert_eq!(regex.captures_len(), 1);
+    assert!(regex.is_match("a(c"));
+}
+
+#[test]
+fn steps_count_each_position_at_which_a_state_can_be_reached() {
+    for (pattern, expected) in [
+        ("abc|de", 6),
+        ("(a|bc)de", 4 + 2 * 2),
+        ("a?b", 2 + 2),
+        ("a{3}", 6),
+        ("ab.*", 2 + 2 * 256),
+        (".*ab.*", 6 * 256),
+        ("((a{4294967295}){4294967295}){4294967295}", u64::MAX),
+    ] {
+        let steps = Pattern::parse(pattern, Dialect::Re2).unwrap().step_count();
+        assert_eq!(steps, Some(expected), "{pattern}");
     }
 }

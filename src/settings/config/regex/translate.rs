@@ -7,6 +7,7 @@ use regex_lite::{Regex, RegexBuilder};
 
 use super::escape::Escape;
 use super::set::Set;
+use super::shape::Shape;
 
 /// The maximum size of a pattern, in bytes.
 const PATTERN_SIZE_MAX: usize = 256 << 10;
@@ -56,6 +57,7 @@ pub struct Pattern {
     untranslated: Option<PatternError>,
     compiled_size_max: usize,
     has_bare_comma: bool,
+    step_count: Option<u64>,
 }
 
 impl Pattern {
@@ -73,7 +75,8 @@ impl Pattern {
             text: String::new(),
             has_bare_comma: false,
         };
-        let mut error = translator.alternatives(0).err();
+        let shape = translator.alternatives(0);
+        let mut error = shape.clone().err();
         if error.is_none() && translator.peek().is_some() {
             error = Some(invalid("a `)` closes no group"));
         }
@@ -86,6 +89,10 @@ impl Pattern {
         };
         Ok(Pattern {
             text,
+            step_count: shape
+                .ok()
+                .filter(|_| error.is_none())
+                .map(|it| it.step_count),
             untranslated: error,
             compiled_size_max: COMPILED_SIZE_MAX,
             has_bare_comma: translator.has_bare_comma,
@@ -95,6 +102,31 @@ impl Pattern {
     /// Returns whether the pattern has an unescaped comma outside of classes and counts.
     pub fn has_bare_comma(&self) -> bool {
         self.has_bare_comma
+    }
+
+    /// Returns the most steps that matching a whole name of up to 255 characters takes, or `None`
+    /// if the pattern has the syntax of release 0.2.0.
+    pub fn step_count(&self) -> Option<u64> {
+        self.step_count
+    }
+
+    /// Makes the groups capture nothing. A match otherwise needs memory for each pair of a group
+    /// and a state, which is gigabytes for a long list of groups.
+    pub fn without_captures(mut self) -> Pattern {
+        if self.untranslated.is_some() {
+            return self;
+        }
+        // A translation writes literal parentheses as numbers.
+        let mut parts = self.text.split('(');
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let named = part.strip_prefix("?P<").and_then(|it| it.split_once('>'));
+            let rest = named.map_or(part, |(_, rest)| rest);
+            text.push_str(if rest.starts_with('?') { "(" } else { "(?:" });
+            text.push_str(rest);
+        }
+        self.text = text;
+        self
     }
 
     pub fn with_compiled_size_max(mut self, size: usize) -> Pattern {
@@ -163,13 +195,6 @@ pub(super) struct Translator {
     /// The translation so far.
     text: String,
     has_bare_comma: bool,
-}
-
-/// Whether a part of the pattern can match without consuming a character.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Width {
-    MaybeEmpty,
-    NeverEmpty,
 }
 
 impl Translator {
@@ -251,28 +276,35 @@ impl Translator {
     }
 
     /// Translates up to the next unmatched `)`.
-    fn alternatives(&mut self, depth: usize) -> Parsed<Width> {
+    fn alternatives(&mut self, depth: usize) -> Parsed<Shape> {
         Translator::check_depth(depth)?;
-        let (mut earlier, mut current) = (Width::NeverEmpty, Width::MaybeEmpty);
+        let mut shape = self.sequence(depth)?;
+        while self.eat("|") {
+            self.text.push('|');
+            shape = shape.or(self.sequence(depth)?);
+        }
+        Ok(shape)
+    }
+
+    /// Translates one alternative.
+    fn sequence(&mut self, depth: usize) -> Parsed<Shape> {
+        let mut shape = Shape::EMPTY;
         loop {
             self.skip_comments();
-            if matches!(self.peek(), None | Some(')')) {
-                return Ok(earlier.min(current));
+            if matches!(self.peek(), None | Some(')' | '|')) {
+                return Ok(shape);
             }
-            if self.eat("|") {
-                self.text.push('|');
-                (earlier, current) = (earlier.min(current), Width::MaybeEmpty);
-            } else if let Some(width) = self.atom(depth)? {
-                current = current.max(self.repetitions(width)?);
+            if let Some(atom) = self.atom(depth)? {
+                shape = shape.then(self.repetitions(atom)?);
             }
         }
     }
 
     /// Returns `None` for a group that only sets flags.
-    fn atom(&mut self, depth: usize) -> Parsed<Option<Width>> {
+    fn atom(&mut self, depth: usize) -> Parsed<Option<Shape>> {
         if let Some(anchor) = self.anchor()? {
             self.text.push_str(anchor);
-            return Ok(Some(Width::MaybeEmpty));
+            return Ok(Some(Shape::ANCHOR));
         }
         let is_counted = self.is_at("{");
         if self.quantifier().is_some() {
@@ -300,7 +332,7 @@ impl Translator {
             other => self.literals(other, other),
         };
         set.write(&mut self.text);
-        Ok(Some(Width::NeverEmpty))
+        Ok(Some(Shape::CHARACTER))
     }
 
     fn anchor(&mut self) -> Parsed<Option<&'static str>> {
@@ -326,7 +358,7 @@ impl Translator {
     }
 
     /// Translates the part of a group after `(`.
-    fn group(&mut self, depth: usize) -> Parsed<Option<Width>> {
+    fn group(&mut self, depth: usize) -> Parsed<Option<Shape>> {
         let outer = self.flags;
         if ["?=", "?!", "?<=", "?<!"].iter().any(|it| self.is_at(it)) {
             return Err(unsupported("lookahead and lookbehind"));
@@ -348,13 +380,13 @@ impl Translator {
         } else {
             self.text.push('(');
         }
-        let width = self.alternatives(depth)?;
+        let shape = self.alternatives(depth)?;
         if !self.eat(")") {
             return Err(invalid("a `(` is not closed"));
         }
         self.text.push(')');
         self.flags = outer;
-        Ok(Some(width))
+        Ok(Some(shape))
     }
 
     /// Applies the flags up to the next `:` or `)`.
@@ -403,8 +435,8 @@ impl Translator {
         counts
     }
 
-    /// Translates the quantifiers after an atom of this width.
-    fn repetitions(&mut self, mut width: Width) -> Parsed<Width> {
+    /// Translates the quantifiers after an atom of this shape.
+    fn repetitions(&mut self, mut shape: Shape) -> Parsed<Shape> {
         let is_java = self.dialect != Dialect::Re2;
         let mut is_repeated = false;
         self.skip_comments();
@@ -414,13 +446,14 @@ impl Translator {
             }
             // Java ends such a loop with an empty iteration, so `(.*)+` captures nothing.
             let loops = greatest.is_none_or(|count| count > 1);
-            if is_java && loops && width == Width::MaybeEmpty {
+            if is_java && loops && shape.may_be_empty() {
                 return Err(unsupported("repetitions of a group that can match nothing"));
             }
             // `regex_lite` would drop the group, and with it a number.
             if is_java && greatest == Some(0) && self.text.ends_with(')') {
                 return Err(unsupported("groups with the count `{0}`"));
             }
+            shape = shape.repeated(least, greatest);
             let greatest = greatest.map(|count| count.to_string()).unwrap_or_default();
             _ = write!(self.text, "{{{least},{greatest}}}");
             self.skip_comments();
@@ -429,12 +462,9 @@ impl Translator {
             } else if is_java && self.is_at("+") {
                 return Err(unsupported("possessive quantifiers such as `*+`"));
             }
-            if least == 0 {
-                width = Width::MaybeEmpty;
-            }
             is_repeated = true;
             self.skip_comments();
         }
-        Ok(width)
+        Ok(shape)
     }
 }

@@ -6,33 +6,39 @@ use std::sync::Arc;
 use ringlog_base::protocol::StrBytes;
 
 use super::group::ConsumerGroup;
-use crate::coordinator::compile_pattern;
 use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::records::{Subject, consumer as record};
 use crate::coordinator::groups::request::Subscriber;
 use crate::coordinator::groups::subscriptions::TopicNames;
+use crate::coordinator::pattern::{MATCH_WORK_MIN, NamePattern};
 use crate::metadata::{MetadataImage, TopicImage};
 
-/// One step matches stale expressions against this many topic names, but at least one expression.
-/// Each expression has a member, so one round of heartbeats reaches all.
-const MATCHES_PER_STEP_MAX: usize = 8192;
+/// One step matches stale expressions until it has done the work of 8,192 simple matches. Each
+/// expression has a member, so one round of heartbeats reaches all.
+const MATCH_WORK_PER_STEP_MAX: usize = 8192 * MATCH_WORK_MIN;
 
-/// The work of matching a topic name, and of looking up and hashing a topic.
-const MATCH_WORK: usize = 16;
+/// The work of compiling one byte of an expression, and of looking up and hashing a topic.
+const COMPILE_WORK: usize = 4;
 const TOPIC_WORK: usize = 3;
 
-/// Returns the sorted topics that match. Only an imported group can have an invalid expression.
+/// Returns the sorted topics that match.
 fn matching_topics(
     image: &MetadataImage,
-    regex: &str,
+    pattern: &NamePattern,
     subscriber: Option<&Subscriber>,
-) -> Option<TopicNames> {
-    let regex = compile_pattern(regex).ok()?;
+) -> TopicNames {
     let matching = image.topics().filter(|topic| {
-        regex.is_match(&topic.name)
+        pattern.is_match(&topic.name)
             && subscriber.is_none_or(|it| it.may_describe(image, &topic.name))
     });
-    Some(matching.map(|topic| own(&topic.name)).collect())
+    matching.map(|topic| own(&topic.name)).collect()
+}
+
+/// What one step has done to match expressions.
+#[derive(Default)]
+struct Matching {
+    work: usize,
+    has_changed: bool,
 }
 
 /// FNV-1a over the topics' IDs and partition counts; 0 without topics.
@@ -100,32 +106,40 @@ impl ConsumerGroup {
             let others = self.regexes.keys().filter(|it| !queued.contains(*it));
             self.stale_regexes.extend(others.cloned());
         }
-        let topic_count = context.shared.image.topic_count();
-        let count = MATCHES_PER_STEP_MAX.div_ceil(topic_count.max(1));
-        let count = count.min(self.stale_regexes.len());
-        let stale: BTreeSet<StrBytes> = self.stale_regexes.drain(..count).collect();
-        let subscriber = self.subscriber.as_deref();
-        let mut has_changed = false;
-        for regex in used {
-            let before = self.regexes.get(regex);
-            if before.is_some() && !stale.contains(regex) {
-                continue;
-            }
-            context.output.add_work(topic_count * MATCH_WORK);
-            if let Some(topics) = matching_topics(&context.shared.image, regex, subscriber)
-                && before != Some(&topics)
-            {
-                context.write(record::regex(
-                    context.group_id,
-                    regex,
-                    &topics,
-                    context.now.wall,
-                ));
-                self.regexes.insert(regex.clone(), topics);
-                has_changed = true;
+        let new = used
+            .into_iter()
+            .filter(|it| !self.regexes.contains_key(*it));
+        let new: Vec<StrBytes> = new.cloned().collect();
+        let mut matching = Matching::default();
+        while matching.work < MATCH_WORK_PER_STEP_MAX
+            && let Some(regex) = self.stale_regexes.pop_front()
+        {
+            if self.regexes.contains_key(&regex) {
+                self.resolve_regex(context, regex, &mut matching);
             }
         }
-        has_changed
+        for regex in new {
+            self.resolve_regex(context, regex, &mut matching);
+        }
+        context.output.add_work(matching.work);
+        matching.has_changed
+    }
+
+    fn resolve_regex(&mut self, context: &mut Context<'_>, regex: StrBytes, done: &mut Matching) {
+        done.work += regex.len() * COMPILE_WORK;
+        // Only an imported group can have an invalid expression.
+        let Ok(pattern) = NamePattern::compile(&regex) else {
+            return;
+        };
+        let image = &context.shared.image;
+        done.work += image.topic_count() * pattern.match_work();
+        let topics = matching_topics(image, &pattern, self.subscriber.as_deref());
+        if self.regexes.get(&regex) != Some(&topics) {
+            let now = context.now.wall;
+            context.write(record::regex(context.group_id, &regex, &topics, now));
+            self.regexes.insert(regex, topics);
+            done.has_changed = true;
+        }
     }
 
     /// The subscribed topics that exist, sorted by name.

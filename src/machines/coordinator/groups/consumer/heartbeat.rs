@@ -18,7 +18,7 @@ use ringlog_settings::config::GroupSettings;
 use super::group::ConsumerGroup;
 use super::member::{Current, LEAVE_EPOCH, MemberMetadata, STATIC_LEAVE_EPOCH};
 use super::partitions::Partitions;
-use crate::coordinator::compile_pattern;
+use crate::coordinator::NamePattern;
 use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::request::Client;
 use crate::coordinator::machine::Failure;
@@ -88,7 +88,7 @@ fn check_names(settings: &GroupSettings, request: &Request) -> Result<(), Failur
         .subscribed_topic_regex
         .as_ref()
         .filter(|it| !it.is_empty())
-        && let Err(error) = compile_pattern(regex)
+        && let Err(error) = NamePattern::compile(regex)
     {
         let message =
             format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {error}.");

@@ -164,6 +164,34 @@ fn a_regex_matches_whole_names_and_follows_the_topics() {
 }
 
 #[test]
+fn a_regex_may_list_many_names_but_not_be_slow_to_match() {
+    let join = |regex: &str| {
+        let mut it = Harness::new(&[]);
+        it.create_topic("shop.public.table_149", TopicId([2; 16]), 1);
+        let request = beat("a", 0, &[]).with_subscribed_topic_names(None);
+        it.beat(request.with_subscribed_topic_regex(Some(text(regex))))
+    };
+    let list = |count: usize, form: &str| {
+        let names = (0..count).map(|number| form.replace('#', &number.to_string()));
+        names.collect::<Vec<_>>().join("|")
+    };
+    for regex in [
+        list(1000, r"shop\.public\.table_#"),
+        list(1000, "^(shop.public.table_#)$"),
+        list(400, r"shop\.public\.table_#.*"),
+        format!(r".*\.({})", list(400, "table_#")),
+    ] {
+        assert_eq!(join(&regex), Ok((2, Some(vec![0]))), "{}", &regex[..30]);
+    }
+    for regex in ["(.?.?.?.?.?.?.?.?){1000}".to_owned(), ".*".repeat(10_000)] {
+        assert_eq!(
+            join(&regex),
+            Err(KafkaErrorCode::INVALID_REGULAR_EXPRESSION)
+        );
+    }
+}
+
+#[test]
 fn a_group_migrates_in_both_directions() {
     let mut it = Harness::new(&[]);
     let old = it.stable_classic();
