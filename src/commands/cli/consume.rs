@@ -12,6 +12,7 @@ use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::str::FromStr;
 use std::task::Poll;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -30,6 +31,10 @@ use super::terminal::escapes::{escape_control, unescape};
 use super::terminal::output::Output;
 use super::time_options::PointInTime;
 use super::topic::suggestion::with_suggestion;
+
+/// Bounds `metadata.max.age.ms` as the time between two looks for added partitions.
+const PARTITION_CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const PARTITION_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// The arguments of `ringlog consume`.
 #[derive(Args, Clone, Debug)]
@@ -253,14 +258,48 @@ async fn consume(
         };
         anyhow::Ok(fetcher.assign(topic, partition, start).await?)
     };
+    let following = follow_added_partitions(session, args, &fetcher, partitions.clone());
     // An offline partition does not delay the others.
     let assigning = partitions.into_iter().map(|key| Box::pin(assign(key)));
     let assigning = assigning.collect();
     let printing = print_all(session, args, &fetcher, assigning, format, &mut failures);
-    let printed = or(printing, outlast_outages(session, args)).await;
+    let printed = or(printing, or(outlast_outages(session, args), following)).await;
     fetcher.close().await;
     printed?;
     failures.result()
+}
+
+/// Reads partitions that are added to the topics from their beginning, unless the command has
+/// selected its partitions or stops at their end. Never returns.
+async fn follow_added_partitions(
+    session: &Session,
+    args: &ConsumeArgs,
+    fetcher: &Fetcher,
+    mut assigned: BTreeSet<TopicPartition>,
+) -> Result<()> {
+    if args.exit_at_end || !args.partitions.is_empty() {
+        return std::future::pending().await;
+    }
+    let (admin, names) = (Admin::new(&session.client), args.topic_names());
+    let interval = session.client.options().metadata_max_age;
+    let interval = interval.clamp(PARTITION_CHECK_INTERVAL_MIN, PARTITION_CHECK_INTERVAL_MAX);
+    loop {
+        session.reactor.sleep(interval).await;
+        // The next round repeats whatever fails, and the fetches report an outage.
+        let topics = admin.describe_topics(Some(&names)).await;
+        for topic in topics.unwrap_or_default() {
+            for index in topic.partitions.iter().map(|it| it.partition) {
+                let key = TopicPartition::new(topic.name.clone(), index);
+                if assigned.contains(&key) {
+                    continue;
+                }
+                let assigning = fetcher.assign(&topic.name, index, StartOffset::Earliest);
+                if assigning.await.is_ok() {
+                    assigned.insert(key);
+                }
+            }
+        }
+    }
 }
 
 /// Handles outages. Returns only if the command has a defined end, which it cannot reach because no
@@ -463,7 +502,7 @@ mod tests {
             ("1970-01-02", Start::Time(PointInTime::Date(86_400_000))),
             (
                 "s@90m",
-                Start::Time(PointInTime::Ago(std::time::Duration::from_mins(90))),
+                Start::Time(PointInTime::Ago(Duration::from_mins(90))),
             ),
         ];
         for (text, expected) in cases {

@@ -225,6 +225,27 @@ fn a_regex_subscription_follows_created_grown_and_deleted_topics() {
 }
 
 #[test]
+fn latest_skips_no_record_of_a_partition_that_is_added_after_the_subscription() {
+    with_broker(&[], async |client| {
+        for protocol in PROTOCOLS {
+            let topic = new_topic(&client, 1).await;
+            fill(&client, &topic, &["old"]).await;
+            let properties = [protocol, "auto.offset.reset=latest"];
+            let member = Member::subscribe(&client, &topic, &properties);
+            poll_until(&[&member], || member.partition_count() == 1).await;
+            let first = TopicPartition::new(topic.as_str(), 0);
+            assert_eq!(member.consumer.position(&first).await, Ok(1));
+            let (admin, grown) = (Admin::new(&client), [(topic.as_str(), 2)]);
+            admin.create_partitions(&grown, false).await.unwrap();
+            client.refresh().await.unwrap();
+            // The member takes the new partition only at its next poll.
+            fill(&client, &topic, &["new"]).await;
+            assert_eq!(member.take(2).await, ["new"; 2], "{protocol}");
+        }
+    });
+}
+
+#[test]
 fn a_subscription_can_be_replaced() {
     with_broker(&[], async |client| {
         for protocol in PROTOCOLS {

@@ -158,6 +158,23 @@ fn a_topic_that_was_made_anew_is_read_from_its_beginning() {
 
 /// Or `consume -e > copy && ringlog topic delete` deletes what was not copied.
 #[test]
+fn an_added_partition_is_read_from_its_beginning() {
+    let broker = TestBroker::start(&[]);
+    let mut wire = broker.connect();
+    let topic = create(&mut wire, "t", 1, &[]);
+    produce(&mut wire, &topic, 0, &batch(&["a"]));
+    let arguments = ["consume", "-o", "-1", "-X", "metadata.max.age.ms=50"];
+    let consuming = Running::start(broker.address(), &arguments);
+    consuming.prints("a\n");
+    let server = broker.address().to_string();
+    let mut adding = ringlog();
+    adding.args(["topic", "add-partitions", "t", "-p", "2", "-b", &server]);
+    assert!(adding.output().unwrap().status.success());
+    produce(&mut wire, &topic, 1, &batch(&["b", "c"]));
+    consuming.prints("a\nb\nc\n");
+}
+
+#[test]
 fn a_signal_before_the_end_that_was_asked_for_is_an_error() {
     const BATCH_COUNT: usize = 10;
     const RECORD_COUNT: usize = 60;

@@ -139,6 +139,7 @@ impl Consumer {
                 return Err(ConsumerError::invalid(reason));
             }
             (state.subscription, state.topics) = (Some(Rc::new(subscription)), topics);
+            state.existing = None;
             state.failure = None;
             Ok(())
         })

@@ -152,6 +152,8 @@ impl Assignor {
 #[non_exhaustive]
 pub enum AutoOffsetReset {
     Earliest,
+    /// The end. A partition that is added after the consumer has subscribed starts at its beginning
+    /// instead, and a new topic at the time of the subscription.
     Latest,
     /// Makes `poll` return an error.
     None,

@@ -1,5 +1,6 @@
 //! Finds the position of partitions that have none: the committed offset, a reset or a seek.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -95,8 +96,15 @@ impl Lookup {
         };
         let now = shared.reactor.wall_clock();
         let reset = shared.options.auto_offset_reset.start(now);
+        let starts: BTreeMap<&TopicPartition, StartOffset> = {
+            let state = shared.state.borrow();
+            let existing = state.subscription.as_ref().and(state.existing.as_ref());
+            let start_of = |key| existing.map(|it| it.start_of(key)).or(reset);
+            let keys = self.partitions.iter();
+            keys.filter_map(|key| Some((key, start_of(key)?))).collect()
+        };
         self.finish(shared, |key, partition| match &found {
-            Ok(offsets) => match (offsets.get(key), reset) {
+            Ok(offsets) => match (offsets.get(key), starts.get(key).copied()) {
                 (Some(committed), _) => partition.position = Position::Known(committed.offset),
                 (None, Some(start)) => partition.position = Position::Start(start),
                 (None, None) => self.fail(partition, ConsumerError::NoOffset(key.clone())),

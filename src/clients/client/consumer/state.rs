@@ -12,6 +12,7 @@ use ringlog_runtime::io::{Notify, Reactor};
 use super::commits::CommitQueue;
 use super::error::ConsumerError;
 use super::options::ConsumerOptions;
+use super::topics::ExistingPartitions;
 use crate::client::coordinator::Coordinator;
 use crate::client::fetcher::StartOffset;
 use crate::client::routing::Client;
@@ -40,6 +41,8 @@ pub(super) struct State {
     pub(super) subscription: Option<Rc<Subscription>>,
     /// The sorted names that the subscription selects. `None` until a regex has been evaluated.
     pub(super) topics: Option<Vec<String>>,
+    /// Set soon after the subscription, if `auto.offset.reset` is `latest`.
+    pub(super) existing: Option<ExistingPartitions>,
     pub(super) task: TaskState,
     /// The identity for commits. `None` outside the group.
     pub(super) member: Option<Member>,

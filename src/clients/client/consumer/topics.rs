@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use futures_lite::future::{or, pending};
 use regex_lite::Regex;
+use ringlog_base::types::{Timestamp, TopicPartition};
 
+use super::options::AutoOffsetReset;
 use super::state::{Shared, State, Subscription};
 use crate::client::admin::Admin;
 use crate::client::error::CallError;
+use crate::client::fetcher::StartOffset;
 
 /// How often metadata is requested while a subscribed topic does not exist.
 const MISSING_TOPIC_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,7 +23,46 @@ pub(super) const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// The partition count of each topic, which is 0 if the topic does not exist.
 pub(super) type PartitionCounts = BTreeMap<String, i32>;
 
-/// Keeps [`State::topics`] current for regex subscriptions. Never returns.
+/// The partitions that existed when a subscription began.
+pub(super) struct ExistingPartitions {
+    counts: PartitionCounts,
+    listed_at: Timestamp,
+}
+
+impl ExistingPartitions {
+    /// Returns where `latest` starts a partition. It skips only records from before the
+    /// subscription, although a new partition is assigned some time after its creation.
+    pub(super) fn start_of(&self, key: &TopicPartition) -> StartOffset {
+        match self.counts.get(&*key.topic) {
+            // The topic may have been hidden instead of missing, and so have older records.
+            None | Some(0) => StartOffset::Timestamp(self.listed_at),
+            Some(&count) if key.partition >= count => StartOffset::Earliest,
+            Some(_) => StartOffset::Latest,
+        }
+    }
+}
+
+/// Sets [`State::existing`] if it is needed. A regex can select any topic.
+async fn list_existing(shared: &Shared, subscription: &Subscription) {
+    let is_latest = shared.options.auto_offset_reset == AutoOffsetReset::Latest;
+    while is_latest && shared.state.borrow().existing.is_none() {
+        let names = shared.state.borrow().topics.clone().unwrap_or_default();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let names = matches!(subscription, Subscription::Names).then_some(&names[..]);
+        let listed_at = shared.reactor.wall_clock();
+        let Ok(topics) = Admin::new(&shared.client).topic_views(names).await else {
+            metadata_is_due(shared, true).await;
+            continue;
+        };
+        let counts = topics
+            .iter()
+            .map(|it| (it.name.to_string(), it.partitions.len() as i32));
+        let counts = counts.collect();
+        shared.update(|state| state.existing = Some(ExistingPartitions { counts, listed_at }));
+    }
+}
+
+/// Sets [`State::existing`], and keeps [`State::topics`] current for a regex. Never returns.
 pub(super) async fn follow_subscription<T>(shared: &Shared) -> T {
     loop {
         let current = shared.wait_for(|state| state.subscription.clone()).await;
@@ -29,6 +71,7 @@ pub(super) async fn follow_subscription<T>(shared: &Shared) -> T {
             !subscription.is_some_and(|it| Rc::ptr_eq(it, &current))
         };
         let follow = async {
+            list_existing(shared, &current).await;
             match &*current {
                 Subscription::Regex(regex) => follow_regex(shared, regex).await,
                 _ => pending().await,
