@@ -233,6 +233,8 @@ metrics! {
             "Connections waiting for request memory.";
         ResponseMemoryBytes, "response_memory_bytes", Bytes,
             "Memory held by records in pending responses.";
+        UnsentResponseBytes, "unsent_response_bytes", Bytes,
+            "Size of the unsent responses, except those to produce and fetch requests.";
         TailCacheBytes, "tail_cache_bytes", Bytes, "Memory used by the tail cache.";
         PreallocatedBytes, "preallocated_bytes", Bytes,
             "Disk space that is allocated after the ends of active segments.";

@@ -7,7 +7,7 @@
 //!   the queue between reader and writer keeps responses in order.
 //! - Memory for a frame is reserved from the shard's budget before the frame is read, and memory
 //!   for its response before it is handled. The excess is released when the response is ready, and
-//!   the rest when it has been sent.
+//!   the rest when it has been sent. [`super::unsent_responses`] limits responses that are larger.
 //! - While other connections wait for memory, one that holds much of it must make progress: its
 //!   request must arrive fast enough to meet its deadline, its long polls end, and its client must
 //!   read responses at the same rate.
@@ -235,6 +235,11 @@ impl ConnectionState {
         let is_busy = self.is_receiving.get() || self.unanswered.get() > 0;
         let is_idle = !is_busy && is_too_long(self.quiet_time(now));
         is_idle.then_some(Overdue::Idle)
+    }
+
+    /// Returns whether a send has made no progress for more than `time_max`.
+    pub(super) fn is_unread_for(&self, now: Monotonic, time_max: Duration) -> bool {
+        self.is_sending.get() && self.unread_time(now) > time_max
     }
 
     /// Returns how long the current send has made no progress.

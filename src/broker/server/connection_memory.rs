@@ -3,13 +3,14 @@
 //! Requests that wait for a hung disk can be *parked*: they stay in memory, but outside the budget.
 //! Their connection is admitted no further request until all of them have ended.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 
 use ringlog_runtime::io::Notify;
 
 use super::node::Node;
 use super::request_memory::{PARTS, RequestMemory, RequestPermit};
+use super::unsent_responses::{ResponseClass, UnsentResponses};
 
 /// Bytes that a connection holds of one memory, by part.
 #[derive(Default)]
@@ -43,6 +44,8 @@ pub(super) struct ConnectionMemory {
     /// Bytes for frames; `more` has the further bytes that requests and responses need.
     frames: Held,
     more: Held,
+    /// Bytes among the shard's [`UnsentResponses`].
+    unsent_size: Cell<usize>,
     wanted: Notify,
     shortage: Notify,
     newest: Cell<Weak<RequestCharge>>,
@@ -84,6 +87,10 @@ impl ConnectionMemory {
         self.frames.total() + self.more.total()
     }
 
+    pub(super) fn unsent_size(&self) -> usize {
+        self.unsent_size.get()
+    }
+
     /// Returns the bytes that the connection holds and that waiting requests could use.
     pub(super) fn in_the_way(&self, node: &Node) -> usize {
         self.frames.wanted(&node.request_memory) + self.more.wanted(&node.decoded_memory)
@@ -100,6 +107,10 @@ pub(super) struct RequestCharge {
     /// The connection's next request.
     next: RefCell<Weak<RequestCharge>>,
     is_parked: Cell<bool>,
+    /// Set if the response counts among the shard's [`UnsentResponses`].
+    unsent: OnceCell<Rc<UnsentResponses>>,
+    response_size: Cell<usize>,
+    is_listing: Cell<bool>,
 }
 
 impl RequestCharge {
@@ -114,6 +125,9 @@ impl RequestCharge {
             more: RefCell::default(),
             next: RefCell::default(),
             is_parked: Cell::new(false),
+            unsent: OnceCell::new(),
+            response_size: Cell::new(0),
+            is_listing: Cell::new(false),
         });
         if let Some(previous) = connection.newest.replace(Rc::downgrade(&charge)).upgrade() {
             previous.next.replace(Rc::downgrade(&charge));
@@ -124,6 +138,34 @@ impl RequestCharge {
     pub(super) fn add(&self, permit: RequestPermit) {
         self.connection.more.add(&permit);
         self.more.borrow_mut().push(permit);
+    }
+
+    /// Makes the response count among the unsent ones of `node`.
+    pub(super) fn classify(&self, node: &Node, class: ResponseClass) {
+        self.unsent
+            .get_or_init(|| Rc::clone(&node.unsent_responses));
+        self.is_listing.set(class == ResponseClass::Listing);
+    }
+
+    /// Returns whether the response must be built in [`UnsentResponses::in_turn`].
+    pub(super) fn is_listing(&self) -> bool {
+        self.is_listing.get()
+    }
+
+    /// Records the size of the response, or of the part that has been built.
+    pub(super) fn set_response_size(&self, size: usize) {
+        if let Some(unsent) = self.unsent.get() {
+            let before = self.response_size.replace(size);
+            unsent.resize(before, size);
+            let of_connection = &self.connection.unsent_size;
+            of_connection.update(|total| total - before + size);
+        }
+    }
+
+    /// Keeps only the memory of a complete response of `size` bytes.
+    pub(super) fn keep_response(&self, size: usize) {
+        self.shrink_to(size);
+        self.set_response_size(size);
     }
 
     /// Parks this request and the connection's later ones, whose responses must wait for it.
@@ -166,6 +208,7 @@ impl RequestCharge {
 
 impl Drop for RequestCharge {
     fn drop(&mut self) {
+        self.set_response_size(0);
         for permit in self.more.get_mut() {
             self.connection.more.remove(permit);
         }

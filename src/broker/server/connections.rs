@@ -23,6 +23,9 @@ use crate::shard::ConnectionSample;
 /// How often the reaper checks the connections.
 pub(super) const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How often the connections are checked while their unsent responses exceed the limit.
+const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
+
 /// No connection moves to a shard that has this many more than the mean.
 const MOVED_ABOVE_MEAN_MAX: usize = 4;
 
@@ -231,6 +234,33 @@ impl Connections {
                 return;
             }
             changed.await;
+        }
+    }
+
+    /// Closes the connections that do not read while unsent responses exceed their limit. Never
+    /// returns.
+    pub(super) async fn evict_unread(&self, node: &Node) {
+        let unsent = &node.unsent_responses;
+        loop {
+            unsent.exceeded().await;
+            node.reactor.sleep(EVICTION_INTERVAL).await;
+            let open: Vec<_> = self.inner.open.borrow().values().cloned().collect();
+            let now = node.reactor.now();
+            let sizes = open.iter().map(|it| it.memory.unsent_size());
+            let Some(eviction) = unsent.eviction(now, sizes, node.waiting_for_memory() > 0) else {
+                continue;
+            };
+            for state in open {
+                if state.memory.unsent_size() <= eviction.spared_size_max {
+                    continue;
+                }
+                // The responses may wait for a long poll before them.
+                state.memory.give_way();
+                if state.is_unread_for(now, eviction.stall_time_max) {
+                    report_overdue(node, state.peer, Overdue::Slow);
+                    state.close();
+                }
+            }
         }
     }
 

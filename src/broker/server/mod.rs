@@ -51,6 +51,7 @@ mod session;
 mod shard_body;
 mod share_page;
 mod telemetry;
+mod unsent_responses;
 mod zero_copy;
 
 pub use broker::{Broker, BrokerInfo, StartError};

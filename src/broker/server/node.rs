@@ -1,9 +1,10 @@
 //! The state that all handlers of a shard share.
 
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::{ShardCounter, ShardGauge, ShardMetrics};
 use ringlog_runtime::io::{Reactor, Semaphore};
 use ringlog_settings::config::BrokerConfig;
 use ringlog_settings::security::acl::StandardAuthorizer;
@@ -23,6 +24,7 @@ use super::quotas::QuotaBuckets;
 use super::request_memory::{RequestMemory, RequestPermit};
 use super::response_memory::ResponseMemory;
 use super::telemetry::Telemetry;
+use super::unsent_responses::UnsentResponses;
 use super::zero_copy::ZeroCopy;
 use crate::shard::Shard;
 
@@ -41,6 +43,8 @@ pub(super) struct Node {
     pub(super) follower_memory: Option<FollowerMemory>,
     /// The budget for the records that responses hold.
     pub(super) response_memory: ResponseMemory,
+    /// The limit on all other responses.
+    pub(super) unsent_responses: Rc<UnsentResponses>,
     /// The permit to validate a batch outside the shard's loop. That needs memory, so only one
     /// batch is validated at a time.
     pub(super) unpacking: Semaphore,
@@ -74,6 +78,22 @@ impl Node {
                 self.shard.metrics().count_one(ShardCounter::AdmissionWaits);
                 memory.acquire(size).await
             }
+        }
+    }
+
+    pub(super) fn set_memory_gauges(&self, metrics: &ShardMetrics) {
+        let requests = &self.request_memory;
+        for (gauge, value) in [
+            (ShardGauge::RequestMemoryBytes, requests.used()),
+            (ShardGauge::RequestMemoryLimitBytes, requests.capacity()),
+            (ShardGauge::RequestMemoryWaiters, self.waiting_for_memory()),
+            (ShardGauge::ResponseMemoryBytes, self.response_memory.used()),
+            (
+                ShardGauge::UnsentResponseBytes,
+                self.unsent_responses.size(),
+            ),
+        ] {
+            metrics.set_gauge(gauge, i64::try_from(value).unwrap_or(i64::MAX));
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_lite::future::or;
-use ringlog_base::metrics::{ProcessLimits, ShardCounter, ShardGauge};
+use ringlog_base::metrics::{ProcessLimits, ShardCounter};
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_machines::metadata::Endpoint;
 use ringlog_runtime::io::{
@@ -45,6 +45,7 @@ use super::request_memory::RequestMemory;
 use super::response_memory::ResponsePools;
 use super::security::{BrokerSecurity, SecurityLoader};
 use super::telemetry::Telemetry;
+use super::unsent_responses::UnsentResponses;
 use super::zero_copy::ZeroCopy;
 use crate::shard::{
     Broken, BrokenReplication, ImageLog, Incoming, Opened, RandomMoves, ServerEvent, ServerStart,
@@ -473,6 +474,7 @@ fn serve_connections(
         decoded_memory: RequestMemory::new(plan.config.shard_request_memory_bytes, 0),
         follower_memory: shard.is_cluster().then(FollowerMemory::default),
         response_memory: plan.response_pools.for_shard(),
+        unsent_responses: Rc::new(UnsentResponses::new(plan.config.shard_request_memory_bytes)),
         unpacking: Semaphore::new(1),
         zero_copy: ZeroCopy::new(
             plan.config.fetch_path(),
@@ -495,21 +497,8 @@ fn serve_connections(
     });
     let probed = Rc::downgrade(&node);
     shard.on_snapshot(Rc::new(move |metrics| {
-        let Some(probed) = probed.upgrade() else {
-            return;
-        };
-        let memory = &probed.request_memory;
-        let answers = &probed.response_memory;
-        for (gauge, value) in [
-            (ShardGauge::RequestMemoryBytes, memory.used()),
-            (ShardGauge::ResponseMemoryBytes, answers.used()),
-            (ShardGauge::RequestMemoryLimitBytes, memory.capacity()),
-            (
-                ShardGauge::RequestMemoryWaiters,
-                probed.waiting_for_memory(),
-            ),
-        ] {
-            metrics.set_gauge(gauge, i64::try_from(value).unwrap_or(i64::MAX));
+        if let Some(probed) = probed.upgrade() {
+            probed.set_memory_gauges(metrics);
         }
     }));
     let (sampled, shard_index) = (node.connections.clone(), reactor.shard().index());
@@ -527,6 +516,7 @@ fn serve_connections(
 /// Runs the reaper until the broker stops, and the other background work on connections meanwhile.
 async fn tend_connections(node: Rc<Node>) {
     let others = or(moves::receive(&node), node.close_revoked_connections());
+    let others = or(others, node.connections.evict_unread(&node));
     or(node.connections.reap(&node), others).await;
 }
 

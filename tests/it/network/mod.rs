@@ -11,3 +11,4 @@ pub(crate) mod hostile_requests;
 pub(crate) mod listeners;
 pub(crate) mod odd_values;
 pub(crate) mod pipelining;
+pub(crate) mod unread_responses;

@@ -84,15 +84,21 @@ async fn send_one_gather(
         charge,
     } = first;
     let mut answer = match on_disconnect {
+        // Boxed, to keep the task of every connection small.
+        _ if charge.is_listing() => {
+            Box::pin(node.unsent_responses.in_turn(&node.reactor, reply)).await?
+        }
         OnDisconnect::Cancel => future::or(reply, state.gone()).await?,
         _ => reply.await?,
     };
-    charge.shrink_to(answer.size_beside_records());
+    charge.keep_response(answer.size_beside_records());
     lap(node, &clock, RequestStage::ReplyQueue);
     let mut answered = vec![(clock, charge)];
     let mut failed = None;
     while !answer.has_deferred() && answer.ready_size() < GATHER_SIZE_MAX {
-        let Some(mut next) = state.queue.borrow_mut().pop_front() else {
+        // A listing must not take its turn and then wait for this send.
+        let may_join = |next: &mut Queued| !next.charge.is_listing();
+        let Some(mut next) = state.queue.borrow_mut().pop_front_if(may_join) else {
             break;
         };
         match poll_once(&mut next.reply).await {
@@ -101,7 +107,7 @@ async fn send_one_gather(
                 break;
             }
             Some(Ok(more)) => {
-                next.charge.shrink_to(more.size_beside_records());
+                next.charge.keep_response(more.size_beside_records());
                 lap(node, &next.clock, RequestStage::ReplyQueue);
                 answer.append(more);
                 answered.push((next.clock, next.charge));

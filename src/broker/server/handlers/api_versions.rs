@@ -18,7 +18,7 @@ use ringlog_base::types::KafkaErrorCode;
 
 use crate::profile::kept_client_id;
 use crate::server::controller_listener::CONTROLLER_APIS;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture, ready};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 /// The first version in which the client reports its software name and version.
 const CLIENT_SOFTWARE_VERSION_MIN: i16 = 3;
@@ -57,7 +57,7 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
     call.lap(RequestStage::Handle);
     let mut header = call.header.clone();
     header.api_version = version.min(RESPONSE_VERSION_MAX);
-    Ok(ready(header.encode_response(&response)?))
+    Ok(call.queue(header.encode_response(&response)?.into()))
 }
 
 fn check(call: &Call, request: &ApiVersionsRequest) -> Result<(), KafkaErrorCode> {

@@ -81,6 +81,7 @@ async fn results(call: &Call, request: &DescribeConfigsRequest) -> Result<Vec<By
         },
     };
     let mut began = reactor.now();
+    let mut size = 0;
     let mut known: BTreeMap<_, Bytes> = BTreeMap::new();
     let mut results = Vec::with_capacity(request.resources.len());
     for (index, resource) in request.resources.iter().enumerate() {
@@ -108,9 +109,11 @@ async fn results(call: &Call, request: &DescribeConfigsRequest) -> Result<Vec<By
             ))),
         };
         let result = encode_described_configs(version, &result(call, resource, described))?;
+        size += result.len();
         known.insert(asked, result.clone());
         results.push(result);
         if reactor.now().since(began) > DESCRIPTION_TIME_MAX {
+            call.charge.set_response_size(size);
             reactor.yield_now().await;
             began = reactor.now();
         }

@@ -18,6 +18,7 @@
 //! A shard serves requests for all topics, or for more than 64, one at a time between other work.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use ringlog_base::metrics::{RequestStage, ShardCounter};
 use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
@@ -36,6 +37,7 @@ use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::metadata_listings::ListingKey;
+use crate::server::unsent_responses::ResponseClass;
 
 /// The first version in which clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_VERSION_MIN: i16 = 6;
@@ -45,6 +47,9 @@ const TOPIC_ID_VERSION_MIN: i16 = 12;
 
 /// A request for more topics waits in the shard's queue of listings.
 const UNQUEUED_TOPICS_MAX: usize = 64;
+
+/// A response with more partitions, about 40 KiB, waits for memory like one for all topics.
+const IMMEDIATE_PARTITIONS_MAX: usize = 1024;
 
 /// The topics that a request selects.
 enum Asked {
@@ -57,17 +62,17 @@ enum Asked {
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: MetadataRequest = call.decode(body)?;
+    let asked = asked(call.header.api_version, request.topics.as_deref());
+    let topic_count = request.topics.as_ref().map_or(0, Vec::len);
+    let is_large = matches!(asked, Asked::All) || topic_count > UNQUEUED_TOPICS_MAX;
+    if is_large || partition_count(&call, &asked) > IMMEDIATE_PARTITIONS_MAX {
+        call.charge.classify(&call.node, ResponseClass::Listing);
+    }
     Ok(Box::pin(async move {
-        let asked = asked(call.header.api_version, request.topics.as_deref());
         let created = match &asked {
             Asked::Names(names) => auto_create(&call, &request, names).await?,
             _ => AutoCreation::default(),
         };
-        let is_large = matches!(asked, Asked::All)
-            || request
-                .topics
-                .as_ref()
-                .is_some_and(|it| it.len() > UNQUEUED_TOPICS_MAX);
         let work = || respond(&call, &request, asked, created);
         if is_large {
             Box::pin(call.node.listings.in_turn(&call.node.reactor, work)).await
@@ -75,6 +80,16 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             work()
         }
     }))
+}
+
+/// Returns how many partitions the named topics have now.
+fn partition_count(call: &Call, asked: &Asked) -> usize {
+    let count = |topic: Option<&Arc<TopicImage>>| topic.map_or(0, |it| it.partitions.len());
+    call.node.shard.with_image(|image| match asked {
+        Asked::Ids(ids) => ids.iter().map(|id| count(image.topic(*id))).sum(),
+        Asked::Names(names) => names.iter().map(|it| count(image.topic_by_name(it))).sum(),
+        Asked::All | Asked::Refused => 0,
+    })
 }
 
 fn respond(

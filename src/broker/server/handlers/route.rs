@@ -8,6 +8,7 @@ use ringlog_base::types::KafkaErrorCode;
 use super::{api_versions, describe_cluster, produce, sasl_authenticate};
 use crate::server::answer::Answer;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed, ready};
+use crate::server::unsent_responses::ResponseClass;
 
 macro_rules! routes {
     ($($api:ident => $module:ident,)*) => {
@@ -17,6 +18,9 @@ macro_rules! routes {
             body: CheckedBody,
         ) -> Result<ReplyFuture, CloseReason> {
             call.require_authorizer_for_acls()?;
+            if let Some(class) = ResponseClass::of(call.header.api_key) {
+                call.charge.classify(&call.node, class);
+            }
             match call.header.api_key {
                 Api::Produce => produce::handle(call, body).await,
                 Api::ApiVersions => api_versions::handle(&call, body),
@@ -151,6 +155,12 @@ impl Call {
         &self,
         response: &T,
     ) -> Result<ReplyFuture, CloseReason> {
-        Ok(ready(self.finish(response)?))
+        Ok(self.queue(self.finish(response)?))
+    }
+
+    /// Counts a complete response from now on, and wraps it.
+    pub(super) fn queue(&self, answer: Answer) -> ReplyFuture {
+        self.charge.set_response_size(answer.size());
+        ready(answer)
     }
 }
