@@ -110,7 +110,7 @@ pub(super) struct RequestCharge {
     /// Set if the response counts among the shard's [`UnsentResponses`].
     unsent: OnceCell<Rc<UnsentResponses>>,
     response_size: Cell<usize>,
-    is_listing: Cell<bool>,
+    class: Cell<ResponseClass>,
 }
 
 impl RequestCharge {
@@ -127,7 +127,7 @@ impl RequestCharge {
             is_parked: Cell::new(false),
             unsent: OnceCell::new(),
             response_size: Cell::new(0),
-            is_listing: Cell::new(false),
+            class: Cell::new(ResponseClass::Immediate),
         });
         if let Some(previous) = connection.newest.replace(Rc::downgrade(&charge)).upgrade() {
             previous.next.replace(Rc::downgrade(&charge));
@@ -144,12 +144,16 @@ impl RequestCharge {
     pub(super) fn classify(&self, node: &Node, class: ResponseClass) {
         self.unsent
             .get_or_init(|| Rc::clone(&node.unsent_responses));
-        self.is_listing.set(class == ResponseClass::Listing);
+        self.class.set(class);
     }
 
     /// Returns whether the response must be built in [`UnsentResponses::in_turn`].
     pub(super) fn is_listing(&self) -> bool {
-        self.is_listing.get()
+        self.class() != ResponseClass::Immediate
+    }
+
+    pub(super) fn class(&self) -> ResponseClass {
+        self.class.get()
     }
 
     /// Records the size of the response, or of the part that has been built.

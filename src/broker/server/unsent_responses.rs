@@ -20,7 +20,8 @@ use ringlog_runtime::io::{Notify, Reactor, Semaphore};
 /// The limit is `shard.request.memory.bytes` divided by this.
 const REQUEST_MEMORY_DIVISOR: usize = 2;
 
-/// The listings that are built at a time, and so can all be added to a limit that is just reached.
+/// The listings of a class that are built at a time. All can be added to a limit that is just
+/// reached.
 const TURN_COUNT: usize = 2;
 
 /// A listing that waits for a hung disk or another node holds up the others at most this long.
@@ -41,6 +42,8 @@ const NEGLIGIBLE_SIZE_MAX: usize = 4 << 10;
 pub(super) enum ResponseClass {
     Immediate,
     Listing,
+    /// A listing that producers and consumers need, so it does not queue behind the others.
+    LargeMetadata,
 }
 
 impl ResponseClass {
@@ -81,8 +84,9 @@ pub(super) struct UnsentResponses {
     weight: Cell<usize>,
     /// Notified when the weight crosses the limit.
     crossed: Notify,
-    turns: Semaphore,
-    /// When the listing that now waits for memory began to wait for its turn.
+    listing_turns: Semaphore,
+    metadata_turns: Semaphore,
+    /// When the oldest listing that now waits for memory began to wait for its turn.
     waiting_since: Cell<Option<Monotonic>>,
 }
 
@@ -93,7 +97,8 @@ impl UnsentResponses {
             size: Cell::new(0),
             weight: Cell::new(0),
             crossed: Notify::new(),
-            turns: Semaphore::new(TURN_COUNT),
+            listing_turns: Semaphore::new(TURN_COUNT),
+            metadata_turns: Semaphore::new(TURN_COUNT),
             waiting_since: Cell::new(None),
         }
     }
@@ -126,19 +131,24 @@ impl UnsentResponses {
         }
     }
 
-    /// Runs `listing` after the earlier ones, once the limit is not exceeded. It must count its
-    /// response before it completes or the task yields.
+    /// Runs `listing` after the earlier ones of its class, once the limit is not exceeded. The
+    /// caller must count the response before it yields.
     ///
     /// **Invariant:** this future is polled to its end. It holds up the others until then.
     pub(super) async fn in_turn<T>(
         &self,
         reactor: &Reactor,
+        class: ResponseClass,
         listing: impl Future<Output = T>,
     ) -> T {
         let began = reactor.recent();
-        let turn = self.turns.acquire(1).await;
+        let turn = match class {
+            ResponseClass::LargeMetadata => self.metadata_turns.acquire(1).await,
+            _ => self.listing_turns.acquire(1).await,
+        };
         while self.is_exceeded() {
-            self.waiting_since.set(Some(began));
+            let earliest = self.waiting_since.get().map_or(began, |it| it.min(began));
+            self.waiting_since.set(Some(earliest));
             self.crossed.notified().await;
         }
         self.waiting_since.set(None);
@@ -215,13 +225,16 @@ mod tests {
         let simulation = Simulation::new(SimOptions::with_seed(1));
         simulation.run(MachineId::FIRST, |reactor| async move {
             let unsent = holding(&[LIMIT; 2]);
-            let hung = || unsent.in_turn(&reactor, future::pending::<()>());
-            let next = unsent.in_turn(&reactor, ready(()));
+            let hung = || unsent.in_turn(&reactor, ResponseClass::Listing, future::pending::<()>());
+            let next = unsent.in_turn(&reactor, ResponseClass::Listing, ready(()));
             let mut all = Box::pin(future::or(future::or(hung(), hung()), next));
             assert_eq!(reactor.timeout(2 * STALL_TIME_MAX, &mut all).await, None);
             let eviction = unsent.eviction(reactor.now(), [].into_iter(), false);
             assert_eq!(eviction.unwrap().stall_time_max, URGENT_STALL_TIME_MAX);
             unsent.resize(LIMIT, 0);
+            assert_eq!(future::poll_once(&mut all).await, None);
+            let metadata = unsent.in_turn(&reactor, ResponseClass::LargeMetadata, ready(()));
+            assert_eq!(future::poll_once(metadata).await, Some(()));
             assert_eq!(reactor.timeout(2 * TURN_TIME_MAX, all).await, Some(()));
         });
     }

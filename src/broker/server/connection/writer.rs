@@ -86,7 +86,8 @@ async fn send_one_gather(
     let mut answer = match on_disconnect {
         // Boxed, to keep the task of every connection small.
         _ if charge.is_listing() => {
-            Box::pin(node.unsent_responses.in_turn(&node.reactor, reply)).await?
+            let unsent = &node.unsent_responses;
+            Box::pin(unsent.in_turn(&node.reactor, charge.class(), reply)).await?
         }
         OnDisconnect::Cancel => future::or(reply, state.gone()).await?,
         _ => reply.await?,

@@ -66,7 +66,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let topic_count = request.topics.as_ref().map_or(0, Vec::len);
     let is_large = matches!(asked, Asked::All) || topic_count > UNQUEUED_TOPICS_MAX;
     if is_large || partition_count(&call, &asked) > IMMEDIATE_PARTITIONS_MAX {
-        call.charge.classify(&call.node, ResponseClass::Listing);
+        call.charge
+            .classify(&call.node, ResponseClass::LargeMetadata);
     }
     Ok(Box::pin(async move {
         let created = match &asked {
