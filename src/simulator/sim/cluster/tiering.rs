@@ -1,5 +1,6 @@
 //! The conditions that tiered partitions must meet after the faults.
 
+use ringlog_base::types::DirectoryId;
 use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
 
 use super::checker::Verdict;
@@ -16,7 +17,8 @@ impl Cluster {
         }
     }
 
-    /// Lets the leaders that may have lost committed records overrule the store.
+    /// Lets the leaders that may have lost committed records overrule the store, and admits one
+    /// broker if all are new. That one must admit the others.
     pub(super) fn settle_disputes(&self) {
         let metadata = self.shared.metadata();
         let has_lost = |of| {
@@ -24,9 +26,29 @@ impl Cluster {
                 .live()
                 .any(|it| it.0 == of && it.1.loss.is_permitted)
         };
-        if let Some(store) = &self.shared.store {
-            store.settle_disputes(has_lost);
+        let Some(store) = &self.shared.store else {
+            return;
+        };
+        store.settle_disputes(has_lost);
+        drop(metadata);
+        if let Some(id) = self.broker_to_admit(store) {
+            store.admit(id);
         }
+    }
+
+    /// Returns a broker's first log directory if the roster has none of the brokers. Only an
+    /// operator can then admit one, because a copy of the cluster would look the same.
+    fn broker_to_admit(&self, store: &Store) -> Option<DirectoryId> {
+        let metadata = self.shared.metadata();
+        let mut brokers = Vec::new();
+        for image in metadata.images() {
+            let directories = image
+                .brokers()
+                .map(|it| image.broker_directories(it.node_id));
+            brokers.extend(directories.filter_map(|it| it.first().copied()));
+        }
+        let is_closed = store.has_listed_topic() && !brokers.iter().any(|&it| store.is_listed(it));
+        brokers.first().copied().filter(|_| is_closed)
     }
 
     fn check_tiering(&self, store: &Store) -> Verdict {
@@ -59,5 +81,41 @@ impl Cluster {
         store.check_collected()?;
         (0..checked_count).for_each(|_| store.count(TieringEvent::CaughtUp));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Cluster;
+    use crate::sim::cluster::ClusterOptions;
+    use crate::sim::cluster::event::Event;
+    use crate::sim::cluster::plan::Plan;
+    use crate::sim::cluster::run::run_script;
+    use crate::sim::tiering::is_tiered_seed;
+
+    /// No broker with a lease is left to admit the others, as in a copy of the cluster.
+    #[test]
+    fn uploads_resume_with_an_operators_help_after_all_disks_were_replaced_during_an_outage() {
+        let adjust = |plan: &mut Plan| {
+            plan.starts_as_single_node = false;
+            plan.may_reassign = false;
+        };
+        let script = |cluster: &mut Cluster| {
+            let store = cluster.shared.store.clone().unwrap();
+            cluster.eventually(|_| {
+                let has_roster = store.has_listed_topic();
+                has_roster.then_some(()).ok_or("no roster".to_owned())
+            });
+            assert!((0..64).any(|_| store.may_begin_outage()));
+            let are_all_new = (0..64).any(|_| {
+                cluster.inject(Event::DiskReplaced);
+                cluster.wait_for_redundancy();
+                cluster.broker_to_admit(&store).is_some()
+            });
+            assert!(are_all_new);
+        };
+        let seed = (0..).find(|&it| is_tiered_seed(it)).unwrap();
+        let outcome = run_script(&ClusterOptions::new(seed), adjust, script);
+        assert_eq!(outcome.violation, None);
     }
 }

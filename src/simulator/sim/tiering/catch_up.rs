@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::types::TopicIdPartition;
+use bytes::Bytes;
+use ringlog_base::types::{DirectoryId, TopicIdPartition};
 use ringlog_storage::remote::{Manifest, SegmentId, SegmentIndex, parse_gap, topic_directory};
 
 use super::bucket::Bucket;
@@ -54,6 +55,21 @@ impl Store {
                 }
             }
         });
+    }
+
+    /// Returns whether the roster has a topic, so that new brokers need admission.
+    pub(in crate::sim) fn has_listed_topic(&self) -> bool {
+        self.with_bucket(|it| it.objects.keys().any(|key| layout::is_listed_topic(key)))
+    }
+
+    /// Returns whether the roster has the broker with this first log directory.
+    pub(in crate::sim) fn is_listed(&self, id: DirectoryId) -> bool {
+        self.with_bucket(|it| it.objects.contains_key(&layout::roster_key(id)))
+    }
+
+    /// Creates the object that the log of a broker names while it is not admitted.
+    pub(in crate::sim) fn admit(&self, id: DirectoryId) {
+        self.with_bucket(|it| it.objects.insert(layout::roster_key(id), Bytes::new()));
     }
 
     /// Returns the newest manifest of a partition.

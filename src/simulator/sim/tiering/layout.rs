@@ -1,6 +1,6 @@
 //! Takes the keys of [`ringlog_storage::remote`] apart.
 
-use ringlog_base::types::{PartitionIndex, TopicId};
+use ringlog_base::types::{DirectoryId, PartitionIndex, TopicId};
 use ringlog_runtime::io::store::StoreRequest;
 use ringlog_storage::remote::deletion::TOMBSTONES;
 use ringlog_storage::remote::{LEASES, ManifestName, SegmentId, Term, parse_gap};
@@ -79,6 +79,16 @@ pub(super) fn is_segment_data(key: &str) -> bool {
 
 pub(super) fn is_copy_hold(key: &str) -> bool {
     key.ends_with("/copied")
+}
+
+pub(super) fn is_listed_topic(key: &str) -> bool {
+    let within = key.strip_prefix(LEASES);
+    within.is_some_and(|it| it.starts_with("roster/topic."))
+}
+
+/// Returns the object that lists a broker in the roster, by its first log directory.
+pub(super) fn roster_key(id: DirectoryId) -> String {
+    format!("{LEASES}roster/node.{id}")
 }
 
 pub(super) fn is_dispute(key: &str) -> bool {
