@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use ringlog_broker::profile::{
     ApiProfile, Cause, Followers, Gauges, Profile, ProfileClient, ProfileError, SlowRequest,
-    StageTime, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId,
+    StageTime, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, degradation_warning,
 };
 use ringlog_broker::server::Broker;
 use ringlog_client::protocol::ApiKey;
@@ -228,6 +228,8 @@ impl<'a> Profiler<'a> {
         let (mut profiles, mut failures) = (Vec::new(), self.failures);
         // All windows end before any broker is asked for its stacks, which takes seconds.
         let ended: Vec<_> = self.windows.iter().map(Window::end).collect();
+        let degraded = ended.iter().flatten().filter(|it| it.is_degraded);
+        failures.extend(degraded.map(|it| degradation_warning(it.node_id)));
         let followers = Followers::of_profiles(ended.iter().flatten());
         let is_profiled = ended.iter().any(Result::is_ok);
         let waits = Waits::of_profiles(ended.iter().flatten());

@@ -95,6 +95,7 @@ pub use released::Work;
 pub use report::{
     Activity, ApiProfile, CauseCount, CauseTime, Disk, DiskLoad, Event, FollowerDelay, Origin,
     Percentile, Profile, Requester, SlowRequest, SlowRequests, Stacks, StageTime, Stall, Tail,
+    degradation_warning,
 };
 pub use slowest::RECENT_TIME;
 pub(crate) use slowest::{Recent, Reporter, list_slowest};

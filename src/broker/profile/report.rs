@@ -363,6 +363,14 @@ pub struct Profile {
     pub percentiles: Vec<Percentile>,
     /// `None` from an older broker.
     pub usage: Option<Usage>,
+    /// At the window's end, the broker was kept out of its ISRs because it is slow.
+    #[serde(default)]
+    pub is_degraded: bool,
+}
+
+/// Returns the warning that accompanies the figures of a degraded broker.
+pub fn degradation_warning(node_id: NodeId) -> String {
+    format!("node {node_id} is degraded, so most commits no longer wait for it")
 }
 
 impl Profile {

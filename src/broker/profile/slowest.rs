@@ -53,6 +53,7 @@ pub(super) const MINUTE_NS: u64 = 60_000_000_000;
 /// What a report needs to know about its broker.
 pub(crate) struct Reporter<'a> {
     pub(crate) node_id: NodeId,
+    pub(crate) is_degraded: bool,
     /// Returns a topic's name, unless the topic has been deleted.
     pub(crate) topic_name: &'a dyn Fn(TopicId) -> Option<String>,
     /// By index in `log.dirs`.
@@ -295,7 +296,7 @@ pub(crate) fn list_slowest(
         stalls: reporter.stalls(),
         clients: reporter.clients.clone(),
         percentiles: levels.collect(),
-        is_degraded: false,
+        is_degraded: reporter.is_degraded,
     }
 }
 

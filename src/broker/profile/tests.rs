@@ -54,6 +54,7 @@ fn reporter(host: Vec<HostTick>) -> Reporter<'static> {
     };
     Reporter {
         node_id: 1,
+        is_degraded: false,
         topic_name: &|_| None,
         disks: [(0, disk)].into(),
         estimates: Default::default(),

@@ -163,6 +163,7 @@ pub(crate) fn summarize(
         stalls: reporter.stalls(),
         clients: reporter.clients.clone(),
         usage: Some(Usage::new(&usage, duration)),
+        is_degraded: reporter.is_degraded,
     }
 }
 

@@ -107,16 +107,9 @@ impl Monitor {
         let period = period.min(RECENT_TIME);
         let start = self.reactor.now().before(period);
         let mut shards = self.shard.slow_requests().await.ok_or_else(stopping)?;
-        let is_degraded = self
-            .shard
-            .image()
-            .degradation(self.config.node_id)
-            .is_some();
         let page = self.report(start, move |it| {
             shards.iter_mut().for_each(|it| it.retain_since(start));
-            let mut slowest = list_slowest(it, &shards, &filter, period);
-            slowest.is_degraded = is_degraded;
-            json(&slowest)
+            json(&list_slowest(it, &shards, &filter, period))
         });
         page.await
     }
@@ -304,6 +297,7 @@ impl Monitor {
             });
             build(&Reporter {
                 node_id,
+                is_degraded: image.degradation(node_id).is_some(),
                 topic_name: &|id| Some(image.topic(id)?.name.to_string()),
                 disks: disks.collect(),
                 estimates: estimates.into_iter().collect(),

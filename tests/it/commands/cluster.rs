@@ -268,9 +268,12 @@ fn a_degraded_broker_leaves_its_isrs_until_it_is_needed_or_the_order_is_cancelle
     expect(address, "status", 0, " degraded ");
     assert_eq!(status(address)["brokers"][2]["is_degraded"], true);
     let url = format!("http://{}", cluster.metrics_address(3));
-    let profile = ringlog().args(["profile", "--url", &url]).output().unwrap();
-    let text = String::from_utf8(profile.stdout).unwrap();
-    assert!(text.contains("node 3 is degraded"), "{text}");
+    for window in [&[][..], &["--seconds", "0.1"]] {
+        let mut profile = ringlog();
+        let profile = profile.args(["profile", "--url", &url]).args(window);
+        let text = String::from_utf8(profile.output().unwrap().stdout).unwrap();
+        assert!(text.contains("node 3 is degraded"), "{text}");
+    }
     // The restart waits until the node is ready.
     cluster.restart(3);
 

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use ringlog_base::types::NodeId;
 use ringlog_broker::profile::{
     ClientReport, Filter, Profile, RECENT_TIME, SlowRequest, SlowRequests, Stacks, Stall, Verdict,
-    Waits,
+    Waits, degradation_warning,
 };
 use ringlog_launcher::cli::units::{number, plural};
 use serde::Serialize;
@@ -144,10 +144,10 @@ impl Findings {
             let text = "runs an older release, so its totals include all topics and clients";
             warnings.extend(is_filtered.then(|| format!("node {} {text}", profile.node_id)));
         }
-        for recent in self.recent.iter().filter(|it| it.is_degraded) {
-            let text = "is degraded, so most commits no longer wait for it";
-            warnings.push(format!("node {} {text}", recent.node_id));
-        }
+        let recent = self.recent.iter().map(|it| (it.node_id, it.is_degraded));
+        let nodes = recent.chain(self.profiles.iter().map(|it| (it.node_id, it.is_degraded)));
+        let degraded = nodes.filter(|(_, is_degraded)| *is_degraded);
+        warnings.extend(degraded.map(|(id, _)| degradation_warning(id)));
         let older = self.recent.iter().filter(|it| it.period_ms.is_none());
         for recent in older.filter(|_| self.period < RECENT_TIME) {
             let text = "runs an older release, so --since selects among its 500 slowest requests";
