@@ -33,6 +33,10 @@ struct Watch {
     active_at: Monotonic,
     /// The same, but maintenance counts as activity.
     excused_at: Monotonic,
+    /// When the broker was last inactive, or this controller first saw this incarnation.
+    joined_at: Option<Monotonic>,
+    /// It has been active for less than a session, so its connections may not be reported yet.
+    is_joining: bool,
     /// The time of the open request for a report.
     asked_at: Option<Monotonic>,
     report: Option<Arc<LoadReport>>,
@@ -91,7 +95,11 @@ impl Balancer {
                 (watch.broker_epoch, watch.asked_at, watch.report) =
                     (broker.broker_epoch, None, None);
                 watch.health = BrokerHealth::default();
+                watch.joined_at = None;
             }
+            let is_joining = now.since(*watch.joined_at.get_or_insert(now)) < session_timeout;
+            self.is_outdated |= watch.is_joining != is_joining;
+            watch.is_joining = is_joining;
         }
         if conditions == self.conditions {
             return;
@@ -227,6 +235,7 @@ impl Balancer {
                 report: watch.report_within(now, self.report_age_max).cloned(),
                 health: watch.health.clone(),
                 down_for: now.since(watch.excused_at),
+                is_joining: watch.is_joining,
                 ..Member::default()
             }
         });

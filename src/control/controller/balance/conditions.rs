@@ -39,6 +39,8 @@ pub(super) struct Member {
     pub(super) report: Option<Arc<LoadReport>>,
     pub(super) health: BrokerHealth,
     pub(super) down_for: Duration,
+    /// A missing connection to or from it is no sign of a fault yet.
+    pub(super) is_joining: bool,
     pub(super) has_replicas: bool,
     pub(super) size: u64,
     /// Bytes per second, with the current leaders.

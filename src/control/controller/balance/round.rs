@@ -106,20 +106,31 @@ impl Round {
             let standing = &mut self.planner.brokers[to].standing;
             if is_reached == Some(false) && *standing == Standing::Ready {
                 *standing = Standing::Closed;
-                self.schedule.notes.push(format!(
-                    "Broker {id} gets no replicas, because no other broker can connect to it. \
-                     Check its inter-broker listener and the firewall."
-                ));
+                self.schedule.notes.push(if member.is_joining {
+                    format!(
+                        "Broker {id} gets replicas once the other brokers have connected to it."
+                    )
+                } else {
+                    format!(
+                        "Broker {id} gets no replicas, because no other broker can connect to it. \
+                         Check its inter-broker listener and the firewall."
+                    )
+                });
             }
         }
     }
 
     /// Describes a missing connection between two running brokers.
     pub(super) fn disconnection(&self, from: NodeId, to: NodeId) -> Option<String> {
-        let is_missing = from != to
-            && self.image.is_active(to)
-            && !self.members[self.indexes[&from]].health.reaches(to);
-        is_missing.then(|| format!("broker {from} cannot connect to broker {to}"))
+        let member = |id: NodeId| &self.members[self.indexes[&id]];
+        if from == to || !self.image.is_active(to) || member(from).health.reaches(to) {
+            return None;
+        }
+        Some(if member(from).is_joining || member(to).is_joining {
+            format!("broker {from} has not connected to broker {to} yet")
+        } else {
+            format!("broker {from} cannot connect to broker {to}")
+        })
     }
 
     pub(super) fn state(&self, of: TopicIdPartition) -> &PartitionImage {

@@ -110,7 +110,9 @@ fn a_copy_that_did_not_fit_avoids_that_disk_for_a_window() {
 fn a_broker_gets_no_replica_or_new_leader_while_it_is_unreachable() {
     let mut it = Loaded::new("auto", 4);
     it.firewalled = Some(4);
-    assert_eq!(it.run(40), 0);
+    assert_eq!(it.run(2), 0);
+    it.expect("once the other brokers have connected to it");
+    assert_eq!(it.run(38), 0);
     it.expect("no other broker can connect to it");
     it.firewalled = None;
     it.run(50);
