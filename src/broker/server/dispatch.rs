@@ -90,6 +90,9 @@ pub(super) enum CloseReason {
     /// The audit log has the reason.
     #[error("authentication failed")]
     Unauthenticated,
+    /// An error would have the client repeat its request here, and librdkafka then gives up.
+    #[error("this broker is cut off from the cluster, so the client must ask another one")]
+    Isolated,
     #[error("the broker is shutting down")]
     Stopping,
 }
@@ -120,7 +123,7 @@ impl CloseReason {
             CloseReason::UnexpectedHttp => self.log_probe(node, peer, &warnings.next_http_at),
             CloseReason::UnexpectedTls => self.log_probe(node, peer, &warnings.next_tls_at),
             CloseReason::Io(error) => logging::debug!(%peer, %error, "connection ended"),
-            CloseReason::Stopping | CloseReason::Unauthenticated => {
+            CloseReason::Isolated | CloseReason::Stopping | CloseReason::Unauthenticated => {
                 logging::debug!(%peer, "connection ended: {self}");
             }
             _ => logging::warn!(%peer, "connection closed: {self}"),

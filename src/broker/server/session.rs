@@ -24,8 +24,8 @@ pub(super) const GREETING_SIZE_MAX: usize = 64 << 10;
 /// The most frames that one authentication may take.
 const FRAME_COUNT_MAX: u32 = 16;
 
-/// An isolated broker closes a connection after this many lookups that it could not serve. A tool
-/// that only describes the cluster needs fewer.
+/// An isolated broker closes a connection after this many Metadata requests that it could not
+/// serve. A tool that only describes the cluster needs fewer.
 const FAILED_LOOKUPS_MAX: u8 = 4;
 
 /// The progress of SASL authentication on a connection.
@@ -76,7 +76,7 @@ pub struct Session {
     /// The subscription that the last Fetch request left on the shard.
     pub(super) subscription_id: Cell<Option<u64>>,
     pub(super) fetch_pace: Cell<FetchPace>,
-    /// Lookups of leaders and coordinators that failed since the broker became isolated.
+    /// Lookups of leaders that failed since the broker became isolated.
     pub(super) failed_lookups: Cell<u8>,
 }
 

@@ -87,14 +87,20 @@ fn a_broker_without_the_controller_redirects_clients_only_while_it_cannot_commit
         &MetadataRequest::default().with_topics(Some(Vec::new())),
     );
     assert!(listed.brokers.iter().all(|it| it.node_id.0 != id));
+    assert!(others.contains(&listed.controller_id.0), "{listed:?}");
 
     let about = |names: &[&str]| {
         let topic =
             |name: &&str| MetadataRequestTopic::default().with_name(Some(text(name).into()));
         MetadataRequest::default().with_topics(Some(names.iter().map(topic).collect()))
     };
-    let group = FindCoordinatorRequest::default().with_key(text("g"));
-    assert!(is_sent_away(&cluster, id, &group));
+    // No response is better than an error, after a few of which librdkafka stops asking.
+    for key in ["g", "h", "i"] {
+        let group = FindCoordinatorRequest::default().with_key(text(key));
+        let mut wire = cluster.connect(id);
+        let sent = wire.send(3, &group);
+        assert!(wire.try_receive(sent).is_none(), "{key}");
+    }
     assert!(is_sent_away(&cluster, id, &about(&["t"])));
     assert!(is_sent_away(&cluster, id, &about(&["t", "u"])));
     assert!(!is_sent_away(&cluster, id, &about(&["u"])));

@@ -8,6 +8,9 @@
 //! partition has no leader that the client can reach. From v4, a request can carry several keys
 //! (KIP-699). The key of a share partition is `group:topicId:partition`.
 //!
+//! An isolated broker names only coordinators that no other broker can replace. For any other key
+//! it closes the connection, because clients repeat a failed lookup on the same one.
+//!
 //! A coordinator also names its shard if the request has the tagged field 10000.
 
 use ringlog_base::protocol::messages::find_coordinator_response::Coordinator;
@@ -152,11 +155,13 @@ fn respond(
         }
     });
     let mut coordinators: Vec<Coordinator> = coordinators.collect();
-    topology.count_lookup(|| {
-        coordinators
-            .iter()
-            .any(|it| it.node_id.0 != call.node.config.node_id)
-    });
+    let is_elsewhere = |it: &Coordinator| match KafkaErrorCode::from_code(it.error_code) {
+        KafkaErrorCode::NONE => it.node_id.0 != call.node.config.node_id,
+        error => error == KafkaErrorCode::COORDINATOR_NOT_AVAILABLE,
+    };
+    if topology.redirects() && coordinators.iter().any(is_elsewhere) {
+        return Err(CloseReason::Isolated);
+    }
     if call.header.api_version >= KEY_LIST_VERSION_MIN {
         return call.finish(&FindCoordinatorResponse::default().with_coordinators(coordinators));
     }

@@ -11,13 +11,15 @@
 //!
 //! While the controller cannot allocate IDs, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
 //! Kafka (KAFKA-14417), because many clients treat any other code as fatal. The heaviest creators
-//! of idempotent producers also get it while producer state is at its limit.
+//! of idempotent producers also get it while producer state is at its limit. An isolated broker
+//! closes an idempotent producer's connection instead, so that it asks another broker.
 
 use ringlog_base::protocol::CheckedBody;
 use ringlog_base::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::transactions::{Producer, TransactionCall};
 
+use super::topology::Topology;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::creators::Creation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
@@ -27,8 +29,16 @@ const FENCED_VERSION_MIN: i16 = 4;
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: InitProducerIdRequest = call.decode(body)?;
     Ok(Box::pin(async move {
+        let is_idempotent = request.transactional_id.is_none();
         let (code, producer) = match init(&call, request).await {
             Ok(producer) => (0, producer),
+            Err(code)
+                if is_idempotent
+                    && code == KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.code()
+                    && Topology::new(&call).redirects() =>
+            {
+                return Err(CloseReason::Isolated);
+            }
             Err(code) => (code, Producer::NONE),
         };
         let response = InitProducerIdResponse::default()

@@ -89,10 +89,15 @@ impl Topology<'_> {
 
     /// Returns the broker for the client's controller requests. Every broker forwards them. This
     /// one is preferred, because the client then sees its own changes in later Metadata responses.
+    /// An isolated one comes last.
     pub(super) fn controller(&self) -> Option<BrokerId> {
         let own_id = self.call.node.config.node_id;
         let ids = self.live_brokers().map(|broker| broker.id);
-        ids.min_by_key(|id| (!self.image.is_active(id.0), id.0 != own_id))
+        let is_isolated = self.call.node.shard.is_isolated();
+        ids.min_by_key(|id| {
+            let is_own = id.0 == own_id;
+            (is_own && is_isolated, !self.image.is_active(id.0), !is_own)
+        })
     }
 
     pub(super) fn leader(
@@ -123,7 +128,7 @@ impl Topology<'_> {
         !(shard.is_isolated() || shard.has_offline_replicas() || shard.has_lost_directories())
     }
 
-    /// Counts a lookup towards closing the connection, if another broker may know better.
+    /// Counts a Metadata request towards closing the connection, if another broker may know better.
     pub(super) fn count_lookup(&self, has_failed: impl FnOnce() -> bool) {
         let count = &self.call.session.failed_lookups;
         if !self.redirects() {
