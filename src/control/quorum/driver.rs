@@ -32,6 +32,31 @@ struct Untrimmed {
     since: Option<Monotonic>,
 }
 
+/// Keeps the write of a commit index from delaying the next step of a failover on a slow disk.
+#[derive(Default)]
+struct CommitIndexPause {
+    writing_ticks: usize,
+    left_ticks: usize,
+}
+
+impl CommitIndexPause {
+    /// The pause is this many times as long as the writes before it, up to a limit.
+    const FACTOR: usize = 4;
+    const TICKS_MAX: usize = 5 * ELECTION_TICKS;
+
+    /// Counts a tick, and returns whether the commit index may be written.
+    fn tick(&mut self, is_writing: bool) -> bool {
+        if is_writing {
+            self.left_ticks = (Self::FACTOR * self.writing_ticks).min(Self::TICKS_MAX);
+            self.writing_ticks += 1;
+            return false;
+        }
+        self.writing_ticks = 0;
+        self.left_ticks = self.left_ticks.saturating_sub(1);
+        self.left_ticks == 0
+    }
+}
+
 impl Node {
     /// Processes everything that the replica produces.
     pub(super) async fn run_driver(self: Rc<Self>) {
@@ -62,12 +87,15 @@ impl Node {
                 self.restore(application, &snapshot)?;
                 *untrimmed = Untrimmed::default();
             }
-            for entry in &work.committed {
-                self.apply(application, entry)?;
-                untrimmed.weight += weight(entry);
-                untrimmed.since.get_or_insert(self.reactor.now());
-            }
+            self.apply_all(application, &work.committed, untrimmed)?;
         }
+        // A snapshot needs a moment at which every applied entry is durable.
+        let mut early = Vec::new();
+        if !self.is_trim_due(untrimmed) {
+            let applied = self.status.get().applied;
+            early = self.replica.borrow().committed_during_write(applied);
+        }
+        self.apply_all(application, &early, untrimmed)?;
         let applied = self.status.get().applied;
         let released = self.replica.borrow_mut().release(applied);
         self.send_raft(released);
@@ -79,7 +107,7 @@ impl Node {
         if replica.wants_write() {
             self.write_wanted.notify_all();
         }
-        Ok(replica.raw.has_ready())
+        Ok(replica.raw.has_ready() || !early.is_empty())
     }
 
     fn set_applied(&self, applied: u64) {
@@ -96,6 +124,22 @@ impl Node {
             .restore(index, &state)
             .map_err(|error| NodeError::Restore { index, error })?;
         self.set_applied(index);
+        Ok(())
+    }
+
+    /// Applies those of `entries` that are not applied yet.
+    fn apply_all(
+        &self,
+        application: &dyn Application,
+        entries: &[Entry],
+        untrimmed: &mut Untrimmed,
+    ) -> Result<(), NodeError> {
+        let applied = self.status.get().applied;
+        for entry in entries.iter().filter(|it| it.index > applied) {
+            self.apply(application, entry)?;
+            untrimmed.weight += weight(entry);
+            untrimmed.since.get_or_insert(self.reactor.now());
+        }
         Ok(())
     }
 
@@ -160,25 +204,30 @@ impl Node {
         }
     }
 
+    fn log_weight_max(&self) -> u64 {
+        self.options.config.snapshot_bytes.min(LOG_WEIGHT_MAX)
+    }
+
+    fn is_trim_due(&self, untrimmed: &Untrimmed) -> bool {
+        let interval = self.options.config.snapshot_interval;
+        untrimmed.since.is_some_and(|since| {
+            let age = self.reactor.now().since(since);
+            untrimmed.weight >= self.log_weight_max() || (!interval.is_zero() && age >= interval)
+        })
+    }
+
     fn trim_if_due(
         &self,
         application: &dyn Application,
         untrimmed: &mut Untrimmed,
     ) -> Result<(), NodeError> {
-        let config = &self.options.config;
-        let weight_max = config.snapshot_bytes.min(LOG_WEIGHT_MAX);
-        let is_due = untrimmed.since.is_some_and(|since| {
-            let age = self.reactor.now().since(since);
-            untrimmed.weight >= weight_max
-                || (!config.snapshot_interval.is_zero() && age >= config.snapshot_interval)
-        });
         let applied = self.replica.borrow().raw.raft.raft_log.applied;
-        if !is_due || applied != self.status.get().applied {
+        if !self.is_trim_due(untrimmed) || applied != self.status.get().applied {
             return Ok(());
         }
         // A broker-only node never stores or sends a snapshot.
-        let (state, kept_weight) = match config.is_controller {
-            true => (application.snapshot(), weight_max / 2),
+        let (state, kept_weight) = match self.options.config.is_controller {
+            true => (application.snapshot(), self.log_weight_max() / 2),
             false => (bytes::Bytes::new(), 0),
         };
         if state.len() > SNAPSHOT_SIZE_MAX {
@@ -192,11 +241,14 @@ impl Node {
     pub(super) async fn run_ticks(self: Rc<Self>) {
         let interval = self.election_timeout() / ELECTION_TICKS as u32;
         let mut delay = WriteDelay::default();
+        let mut pause = CommitIndexPause::default();
         loop {
             self.reactor.sleep(interval).await;
             self.drive(|replica| {
                 replica.tick(self.is_stopping.get());
-                replica.save_commit_index();
+                if pause.tick(replica.is_writing()) {
+                    replica.save_commit_index();
+                }
             });
             let has_stalled = delay.tick(&self.replica.borrow());
             if has_stalled && self.hand_over() {
@@ -272,7 +324,7 @@ impl Node {
         self.spawn(|node| async move {
             node.reactor.sleep(delay + CAMPAIGN_STAGGER * rank).await;
             for _ in 0..EARLY_CAMPAIGN_COUNT {
-                while node.is_writing() {
+                while node.replica.borrow().is_writing() {
                     node.written.notified().await;
                 }
                 let is_wanted = |replica: &Replica| {
@@ -286,10 +338,5 @@ impl Node {
                 node.reactor.sleep(round).await;
             }
         });
-    }
-
-    fn is_writing(&self) -> bool {
-        let writes = &self.replica.borrow().writes;
-        writes.wanted > writes.done
     }
 }

@@ -303,6 +303,11 @@ impl Quorum {
         }
     }
 
+    /// On the leader: returns whether the other running voters can commit without this node.
+    pub fn is_dispensable(&self) -> bool {
+        self.node.is_dispensable()
+    }
+
     /// Tries for up to 1.5 s to give the leadership to another voter.
     pub async fn hand_over(&self) {
         let (node, reactor) = (&self.node, &self.node.reactor);

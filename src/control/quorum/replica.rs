@@ -17,6 +17,9 @@ use super::store::Store;
 pub(super) const ELECTION_TICKS: usize = 10;
 const HEARTBEAT_TICKS: usize = 2;
 
+/// The further ticks for which a candidate waits for votes, unless a voter has rejected it.
+const VOTE_WAIT_TICKS_MAX: usize = 4 * ELECTION_TICKS;
+
 /// Bytes of entries in one message or one step of applying, unless a single entry is larger.
 pub(super) const BATCH_SIZE_MAX: u64 = 1 << 20;
 
@@ -135,6 +138,7 @@ pub(super) struct Replica {
     held: VecDeque<Held>,
     reactor: Reactor,
     timeout_ticks: usize,
+    vote_wait_ticks: usize,
 }
 
 impl Replica {
@@ -167,6 +171,7 @@ impl Replica {
             held: VecDeque::new(),
             reactor: reactor.clone(),
             timeout_ticks: 0,
+            vote_wait_ticks: 0,
         };
         replica.seed_timeout();
         replica
@@ -266,8 +271,21 @@ impl Replica {
             && self.supports(self.log_end())
     }
 
+    /// Returns whether this node is a candidate that no voter has rejected. A majority has granted
+    /// its pre-vote, so the votes are probably being written. A new term would discard them.
+    fn awaits_votes(&self) -> bool {
+        let raft = &self.raw.raft;
+        let (_, rejected_count, _) = raft.prs().tally_votes();
+        raft.state == StateRole::Candidate && rejected_count == 0
+    }
+
     pub(super) fn tick(&mut self, is_stopping: bool) {
         let is_timing_out = self.raw.raft.election_elapsed + 1 >= self.timeout_ticks;
+        if is_timing_out && self.awaits_votes() && self.vote_wait_ticks < VOTE_WAIT_TICKS_MAX {
+            self.vote_wait_ticks += 1;
+            return;
+        }
+        self.vote_wait_ticks = 0;
         if self.is_leader() || !is_timing_out || (self.can_campaign() && !is_stopping) {
             self.raw.tick();
             self.seed_timeout();
@@ -289,7 +307,22 @@ impl Replica {
         self.seed_timeout();
     }
 
-    pub(super) fn step(&mut self, message: Message) {
+    /// Removes the entries that this node knows to be committed from an append, which `raft` would
+    /// otherwise ignore as a whole. A new leader repeats its entries until the first are durable.
+    fn skip_committed(&self, append: &mut Message) {
+        let committed = self.committed();
+        if let Some(position) = append.entries.iter().position(|it| it.index == committed) {
+            append.index = committed;
+            append.log_term = append.entries[position].term;
+            let rest = append.take_entries().into_vec().split_off(position + 1);
+            append.set_entries(rest.into());
+        }
+    }
+
+    pub(super) fn step(&mut self, mut message: Message) {
+        if message.get_msg_type() == MessageType::MsgAppend {
+            self.skip_committed(&mut message);
+        }
         // The only error is a response from a node that is no longer a voter.
         let _ = self.raw.step(message);
         self.seed_timeout();
@@ -396,6 +429,25 @@ impl Replica {
         Some(work)
     }
 
+    /// Returns committed entries after `applied` that a follower is still writing, which `raft`
+    /// withholds. A majority has stored them, so a slow disk need not delay its node's metadata.
+    /// A change of the voters waits for the write, because it affects elections.
+    pub(super) fn committed_during_write(&self, applied: u64) -> Vec<Entry> {
+        let store = self.raw.store();
+        let stored_end = self.raw.raft.raft_log.persisted.max(store.snapshot_index());
+        if self.is_leader() || !self.is_writing() || applied < stored_end {
+            return Vec::new();
+        }
+        let entries = store.slice(applied + 1, store.hard_state.commit + 1, BATCH_SIZE_MAX);
+        let entries = entries.into_iter();
+        entries.take_while(|it| !codec::is_membership(it)).collect()
+    }
+
+    /// Returns whether messages wait for a write.
+    pub(super) fn is_writing(&self) -> bool {
+        self.writes.wanted > self.writes.done
+    }
+
     /// Tells `raft` what is durable and applied, and returns the messages that waited for it.
     pub(super) fn release(&mut self, applied: u64) -> Vec<Message> {
         let mut messages = Vec::new();
@@ -405,7 +457,8 @@ impl Replica {
             messages.extend(held.messages);
         }
         let log = &self.raw.raft.raft_log;
-        if applied > log.applied && applied <= log.persisted {
+        let applied = applied.min(log.persisted);
+        if applied > log.applied {
             self.raw.advance_apply_to(applied);
         }
         messages
@@ -436,7 +489,7 @@ impl Replica {
     }
 
     pub(super) fn wants_write(&self) -> bool {
-        self.writes.is_due || self.writes.wanted > self.writes.done
+        self.writes.is_due || self.is_writing()
     }
 
     /// Returns the next frame to write. The previous one must be completed or rejected.

@@ -318,6 +318,11 @@ impl Node {
         live.map(|(id, _)| *id).collect()
     }
 
+    /// Returns whether the other running voters can commit without this leader.
+    pub(super) fn is_dispensable(&self) -> bool {
+        self.live_followers().len() > self.replica.borrow().membership.voters.len() / 2
+    }
+
     /// Starts or continues a transfer of leadership to the live voter with the longest log.
     /// Returns false if this node does not lead, or if too few other voters are running.
     pub(super) fn hand_over(&self) -> bool {

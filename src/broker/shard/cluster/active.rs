@@ -120,9 +120,12 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
     isr_log.write();
 }
 
+/// Returns whether another voter would decide faster. If the majority needs this node, each commit
+/// waits for it anyway, and an election would only add to the outage.
 fn is_too_slow(node: &ClusterNode, request: &NodeRequest) -> bool {
     let controller = node.loader.controller.borrow();
     matches!(request, NodeRequest::Control(it) if controller.is_too_slow_for(it))
+        && node.quorum.is_dispensable()
 }
 
 async fn execute(

@@ -13,9 +13,10 @@ use crate::shard::kernel::core::Core;
 /// The time that the followers get.
 const DRAIN_TIME: Duration = Duration::from_millis(100);
 
-/// A slow disk also delays the metadata. After this time, the broker sends its clients elsewhere
-/// without knowing the new leaders.
-const METADATA_WAIT_MAX: Duration = Duration::from_millis(200);
+/// A slow link also delays the metadata. After this time, the broker sends its clients elsewhere
+/// without knowing the new leaders. A new controller's entries may wait for a heartbeat of the
+/// quorum, which comes every 200 ms.
+const METADATA_WAIT_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Default)]
 pub(super) enum Drain {

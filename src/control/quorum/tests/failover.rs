@@ -103,6 +103,23 @@ fn a_leader_whose_disk_hangs_hands_over() {
 }
 
 #[test]
+fn a_follower_whose_disk_hangs_applies_what_the_others_have_committed() {
+    for seed in 0..3 {
+        let mut cluster = Cluster::started(seed, 3);
+        let (leader, follower) = (cluster.leader(), (cluster.leader() + 1) % 3);
+        let machine = cluster.members[follower].machine;
+        cluster.sim.hang_disk(machine, "/".as_ref(), SECOND * 15);
+        cluster.write(leader, 5, 8);
+        cluster.sim.run_for(SECOND / 10);
+        assert_eq!(cluster.members[follower].recorder.entries.borrow().len(), 5);
+        // It gets them again after it has lost them.
+        cluster.sim.power_cut(machine);
+        cluster.start(follower);
+        cluster.converge();
+    }
+}
+
+#[test]
 fn slow_flushes_cause_no_election() {
     let cluster = Cluster::started(1, 3);
     let active = cluster.active();
@@ -113,6 +130,22 @@ fn slow_flushes_cause_no_election() {
     }
     cluster.write(0, 2, 8);
     assert_eq!(cluster.active(), active);
+}
+
+#[test]
+fn an_election_waits_for_a_vote_that_is_slow_to_write() {
+    for (seed, step) in (0..4).flat_map(|it| [(it, 1), (it, 2)]) {
+        let cluster = Cluster::started(seed, 3);
+        cluster.sim.run_for(SECOND);
+        let (old, began) = (cluster.leader(), cluster.sim.now());
+        let slow = cluster.members[(old + step) % 3].machine;
+        cluster.sim.delay_disk(slow, DiskFault::Flush, SECOND * 3);
+        cluster.kill(old);
+        assert_ne!(cluster.leader(), old);
+        // The slow voter writes its vote, and then the term's first entry.
+        let elapsed = cluster.sim.now().since(began);
+        assert!(elapsed < SECOND * 8, "seed {seed}, {step}: {elapsed:?}");
+    }
 }
 
 #[test]
