@@ -28,6 +28,9 @@ const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(30);
 /// The same, in election timeouts, since the controller last responded.
 const SHUTDOWN_ELECTIONS_MAX: u32 = 3;
 
+/// The election timeouts for which a voter that stops waits for a degraded broker to replace it.
+const REPLACEMENT_ELECTIONS_MAX: u32 = 5;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Phase {
     Running,
@@ -106,6 +109,27 @@ impl ClusterNode {
     /// Returns whether no heartbeat has had a response for a session.
     pub(super) fn has_lost_controller(&self, core: &Core) -> bool {
         core.reactor().now().since(self.heard_at.get()) > core.cluster_config().session_timeout
+    }
+
+    /// Stays in the quorum while a degraded broker joins the ISRs that this one has left. Without
+    /// this voter, those changes could have to wait for the degraded one's disk.
+    async fn await_replacement(&self, core: &Core) {
+        let is_awaited = || {
+            let image = core.image();
+            let mut degraded = image.degradations().map(|(id, _)| id);
+            degraded.any(|id| image.is_active(id) && is_catching_up(&image, id))
+        };
+        if !is_awaited() {
+            return;
+        }
+        logging::info!("waiting for a degraded broker to rejoin its ISRs before shutdown");
+        let replaced = async {
+            while is_awaited() {
+                self.changed.notified().await;
+            }
+        };
+        let time_max = core.cluster_config().election_timeout * REPLACEMENT_ELECTIONS_MAX;
+        core.reactor().timeout(time_max, replaced).await;
     }
 
     fn check_ready(&self, core: &Core) -> Result<(), &'static str> {
@@ -261,6 +285,9 @@ impl Shard {
                 core.reactor().timeout(left, node.changed.notified()).await;
             }
             core.finish_all_produces().await;
+            if config.is_controller && node.phase.get() == Phase::Released {
+                node.await_replacement(core).await;
+            }
         }
         node.enter(Phase::Released);
     }

@@ -19,6 +19,9 @@ use super::rig::{PRODUCE_VERSION, Rig, SECOND, connect, production};
 use super::warnings::warnings_during;
 use crate::sim::wire::{Wire, topic_name};
 
+mod handover;
+mod second_failure;
+
 const MILLISECOND: Duration = Duration::from_millis(1);
 
 /// Each has one partition, whose preferred leader is the node with its number.
