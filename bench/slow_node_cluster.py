@@ -27,6 +27,13 @@ GROUP_KEY, TRANSACTION_KEY = 0, 1
 KEY_COUNT_MAX = 100
 
 
+def keep_logs(root: Path, directory: Path) -> None:
+    directory.mkdir(parents=True, exist_ok=True)
+    for file in root.iterdir():
+        if file.suffix in (".log", ".out", ".err"):
+            shutil.copy(file, directory)
+
+
 class Cluster(Nodes):  # type: ignore[misc]
     """Everything ends when `stack` closes. Without a `binary`, the nodes run Kafka."""
 
