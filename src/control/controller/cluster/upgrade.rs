@@ -82,8 +82,8 @@ impl Controller {
             return Ok(());
         };
         Err(format!(
-            "{} partition(s), such as {}, have one in-sync replica and would reject writes, because \
-             min.insync.replicas becomes 2. Wait until `ringlog cluster status` lists no \
+            "{} partition(s), such as {}, have one in-sync replica and would reject writes, \
+             because min.insync.replicas becomes 2. Wait until `ringlog cluster status` lists no \
              under-replicated partition, or set that key.",
             partitions.count() + 1,
             partition_name(next, first)

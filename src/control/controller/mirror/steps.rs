@@ -109,7 +109,7 @@ impl Controller {
         Ok(vec![AnyRecord::Mirror(record)])
     }
 
-    /// Gives a new topic its source's min ISR, unless it gets as much anyway or the mirror sets one.
+    /// Gives a new topic its source's min ISR, unless it gets as much or the mirror sets one.
     fn keep_min_isr(&self, topic: &mut NewTopic, source_min_isr: u32) {
         let factor = topic.replication_factor as usize;
         let brokers = Vec::from_iter(self.image.brokers().map(|it| it.node_id));

@@ -176,7 +176,7 @@ impl MetadataImage {
         self.deleted.0.iter().copied()
     }
 
-    /// Returns the number of registered brokers that are meant to get new replicas, even if they are
+    /// Returns the number of registered brokers that should get new replicas, even if they are
     /// down: those that neither drain nor have cordoned all their log directories.
     pub fn usable_broker_count(&self) -> usize {
         let is_usable = |id: &&NodeId| {

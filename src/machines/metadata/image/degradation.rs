@@ -86,7 +86,7 @@ impl MetadataImage {
     }
 
     /// Returns whether a replica outside the ISR copies without a throttle. Throttles are sized for
-    /// new copies, so a degraded replica could not keep up under one. Nor may they prolong an outage.
+    /// new copies, so they would keep a degraded replica behind. Nor may they prolong an outage.
     pub fn is_exempt_from_throttles(&self, of: TopicIdPartition, id: NodeId) -> bool {
         let (Some(state), extra) = (self.partition(of), self.partition_extra(of)) else {
             return false;

@@ -3,8 +3,8 @@
 use super::super::key::{Key, Kind, Valid, same};
 
 const MIN_INSYNC_DOC: &str = "The minimum number of in-sync replicas for a write with acks=all. \
-    With fewer, the write fails with NOT_ENOUGH_REPLICAS. Unless it is set, it is 1 for a partition \
-    with fewer than three replicas.";
+    With fewer, the write fails with NOT_ENOUGH_REPLICAS. Unless it is set, it is 1 for a \
+    partition with fewer than three replicas.";
 
 const UNCLEAN_DOC: &str = "Whether an out-of-sync replica may become leader when no in-sync or \
     eligible replica is available. Such an election can lose acknowledged records.";
