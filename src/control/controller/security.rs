@@ -9,7 +9,6 @@ use std::sync::Arc;
 use ringlog_base::types::{KafkaErrorCode, Timestamp};
 use ringlog_machines::metadata::{AnyRecord, DelegationToken, SecurityRecord, SecurityState};
 use ringlog_settings::security::acl::{Acl, AclFilter};
-use ringlog_settings::security::listener::inter_broker_credential;
 use ringlog_settings::security::scram::CredentialId;
 use serde::{Deserialize, Serialize};
 
@@ -79,7 +78,7 @@ impl Controller {
                 changes,
                 validate_only,
             } => {
-                let in_use = Vec::from_iter(inter_broker_credential(&self.config));
+                let in_use = self.soft.broker_credentials();
                 let results = changes.into_iter().map(|records| {
                     Controller::check_broker_credentials(&records, &in_use)?;
                     draft.change(records)

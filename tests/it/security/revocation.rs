@@ -131,9 +131,9 @@ fn a_cluster_closes_connections_on_every_broker_and_keeps_its_own_users() {
     }
     cluster.start_nodes(&[1, 2]);
     let admin = &mut cluster.connect(1);
-    for id in [1, 2] {
-        let code = delete(&mut cluster.connect(id), &format!("node{id}"), SHA_256);
-        assert_eq!(code, POLICY_VIOLATION, "node {id}");
+    for (id, user) in [(1, "node1"), (1, "node2"), (2, "node1")] {
+        let code = delete(&mut cluster.connect(id), user, SHA_256);
+        assert_eq!(code, POLICY_VIOLATION, "{user} through node {id}");
     }
 
     assert_eq!(set(admin, "carol", SHA_256), 0);

@@ -8,6 +8,7 @@ use futures_lite::future;
 use ringlog_base::types::{NodeId, TopicIdPartition};
 use ringlog_control::controller::{ClusterReply, ClusterRequest, Heartbeat};
 use ringlog_machines::metadata::{MIN_ISR_KEY, MetadataDelta, MetadataImage};
+use ringlog_settings::security::listener::inter_broker_credential;
 
 use super::forward::{NodeReply, NodeRequest};
 use super::node::{ClusterNode, Phase};
@@ -98,6 +99,7 @@ fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
         leaderless: Vec::new(),
         health: node.health.reported.borrow().clone(),
         load: node.load.take().map(Box::new),
+        credential: inter_broker_credential(core.config()),
         is_min_isr_unset: !core.config().settings.is_set(MIN_ISR_KEY),
     }
 }

@@ -84,6 +84,7 @@ impl Controller {
         let session = self.soft.renew(draft.now, node_id, broker_epoch);
         session.directories = Some(directories);
         session.health.clone_from(&heartbeat.health);
+        session.credential.clone_from(&heartbeat.credential);
         session.is_min_isr_unset = heartbeat.is_min_isr_unset;
         session.applied_index = session.applied_index.max(heartbeat.applied_index);
         session.is_stopping |= heartbeat.wants_shutdown || heartbeat.is_stopping;

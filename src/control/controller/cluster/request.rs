@@ -11,6 +11,7 @@ use ringlog_base::types::{
     TopicIdPartition,
 };
 use ringlog_machines::metadata::{AnyRecord, Degradation, RegisterBroker};
+use ringlog_settings::security::scram::CredentialId;
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{
@@ -137,6 +138,9 @@ pub struct Heartbeat {
     /// Set once after a response has asked for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<Box<LoadReport>>,
+    /// The SCRAM credential with which it logs in to other brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credential: Option<CredentialId>,
     /// The broker's configuration does not set `min.insync.replicas`. Its registration does not
     /// show that if a controller before release 0.9.0 has stored it.
     #[serde(default)]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId, Offset, Release, TopicIdPartition};
+use ringlog_settings::security::scram::CredentialId;
 
 use super::degradation::Probations;
 use super::request::{BrokerHealth, LogEvidence};
@@ -51,6 +52,8 @@ pub(super) struct Session {
     /// The broker has registered with this controller and is recovering its logs.
     pub(super) is_starting: bool,
     pub(super) health: BrokerHealth,
+    /// The SCRAM credential with which the broker logs in to the others.
+    pub(super) credential: Option<CredentialId>,
     /// Its heartbeats say that its configuration does not set `min.insync.replicas`.
     pub(super) is_min_isr_unset: bool,
 }
@@ -75,6 +78,7 @@ impl Session {
             is_stopping: false,
             is_starting: false,
             health: BrokerHealth::default(),
+            credential: None,
             is_min_isr_unset: false,
         }
     }
@@ -101,6 +105,12 @@ impl SoftState {
     pub(super) fn has_heard(&self, node_id: NodeId) -> bool {
         let session = self.sessions.get(&node_id);
         session.is_some_and(|session| session.directories.is_some())
+    }
+
+    /// Returns the SCRAM credentials that brokers have reported as their own.
+    pub(in crate::controller) fn broker_credentials(&self) -> Vec<CredentialId> {
+        let sessions = self.sessions.values();
+        sessions.filter_map(|it| it.credential.clone()).collect()
     }
 
     /// Returns whether the broker `down` is in `isr`, and no other member has sent a heartbeat.

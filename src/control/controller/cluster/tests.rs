@@ -202,6 +202,7 @@ impl Cluster {
             leaderless: Vec::new(),
             health: BrokerHealth::default(),
             load: None,
+            credential: None,
             is_min_isr_unset: false,
         }
     }

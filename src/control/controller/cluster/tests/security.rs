@@ -2,7 +2,7 @@ use ringlog_machines::metadata::DelegationToken;
 use ringlog_settings::security::acl::{
     Acl, AclFilter, AclOperation, PatternType, Permission, ResourceType,
 };
-use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
+use ringlog_settings::security::scram::{CredentialId, ScramCredential, ScramMechanism};
 
 use super::*;
 
@@ -167,4 +167,22 @@ fn one_owner_cannot_use_up_all_tokens() {
     let mut cluster = Cluster::of(0);
     let codes = cluster.change_security((0..=5000).map(|id| token(id, 0)).chain([token(5001, 1)]));
     assert_eq!(codes[4999..], [0, 44, 0]);
+}
+
+#[test]
+fn a_credential_stays_while_a_broker_logs_in_with_it() {
+    let mut cluster = Cluster::of(1);
+    cluster.change_security([credential("old", true), credential("new", true)]);
+    let log_in_as = |cluster: &mut Cluster, user: &str| {
+        let credential = CredentialId {
+            user: user.to_owned(),
+            mechanism: ScramMechanism::Sha256,
+        };
+        cluster.beat(1, |it| it.credential = Some(credential));
+    };
+    log_in_as(&mut cluster, "old");
+    assert_eq!(cluster.change_security([credential("old", false)]), [44]);
+    log_in_as(&mut cluster, "new");
+    let deletions = [credential("old", false), credential("new", false)];
+    assert_eq!(cluster.change_security(deletions), [0, 44]);
 }
