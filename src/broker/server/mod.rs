@@ -22,6 +22,7 @@ mod creators;
 mod delegation_tokens;
 mod descriptor_share;
 mod dispatch;
+mod failed_batches;
 mod fetch_pace;
 mod follower_memory;
 mod frame_buffer;

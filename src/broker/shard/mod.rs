@@ -66,7 +66,7 @@ pub use kernel::replicas::leader_epochs::EpochEnd;
 pub(crate) use kernel::replicas::list_offsets::OffsetQuery;
 pub(crate) use kernel::replicas::moves::MoveProgress;
 pub(crate) use kernel::replicas::produce_entry::{
-    BatchLocation, EntryState, ProduceBatch, ProduceEntries, ProduceEntry,
+    BatchLocation, EntryState, ProduceBatch, ProduceEntries, ProduceEntry, Sequences,
 };
 pub(crate) use kernel::replicas::replica::ProduceResult;
 pub use kernel::replication::BrokenReplication;

@@ -8,11 +8,14 @@
 //! From v10, NOT_LEADER_OR_FOLLOWER comes with the current leader and its address (KIP-951).
 //!
 //! If a producer's first batch gets a retriable error, or MESSAGE_TOO_LARGE and can be split, its
-//! later batches get OUT_OF_ORDER_SEQUENCE_NUMBER until it is sent again. Kafka accepts them, and
-//! then rejects the first.
+//! later batches are out of order until it is sent again. Kafka accepts them, and then rejects the
+//! first.
 //!
 //! Internal topics such as `__consumer_offsets` and `__transaction_state` reject every batch with
 //! INVALID_TOPIC_EXCEPTION.
+//!
+//! A batch that is out of order only because its predecessor on the connection got a retriable
+//! error gets NOT_ENOUGH_REPLICAS, where Kafka returns OUT_OF_ORDER_SEQUENCE_NUMBER.
 //!
 //! The connection's shard also recompresses a batch whose codec differs from the topic's
 //! `compression.type`. The response identifies the first 1,000 invalid records (KIP-467).
@@ -490,6 +493,10 @@ fn count_failure(call: &Call, entry: &ProduceEntry) -> ProduceResult {
     let mut result = entry.result();
     if let EntryState::NotEnlisted(error) = entry.state {
         report(&mut result, error, call.header.api_version);
+    }
+    if let Some(sequences) = entry.sequences {
+        let failed = &mut call.session.produce_window.borrow_mut().failed_batches;
+        failed.review(entry.partition, sequences, &mut result);
     }
     call.count_error(result.error);
     result

@@ -314,6 +314,7 @@ impl Shard {
                 part.push(ProduceEntry {
                     partition: entry.partition,
                     request_index,
+                    sequences: entry.sequences,
                     state: EntryState::Valid(entry.take_batch()),
                 });
             }

@@ -43,7 +43,16 @@ pub(crate) struct ProduceEntry {
     pub(crate) partition: TopicIdPartition,
     /// In the vector of one of several owners: the entry's index in the request.
     pub(super) request_index: u32,
+    /// Those of a valid batch from an idempotent producer.
+    pub(crate) sequences: Option<Sequences>,
     pub(crate) state: EntryState,
+}
+
+/// The sequences of a batch's first and last record.
+#[derive(Clone, Copy)]
+pub(crate) struct Sequences {
+    pub(crate) first: i32,
+    pub(crate) last: i32,
 }
 
 pub(crate) enum EntryState {
@@ -58,9 +67,19 @@ pub(crate) enum EntryState {
 
 impl ProduceEntry {
     pub(crate) fn new(partition: TopicIdPartition, state: EntryState) -> ProduceEntry {
+        let sequences = match &state {
+            EntryState::Valid(ProduceBatch { header, .. }) => {
+                header.producer().map(|producer| Sequences {
+                    first: producer.base_sequence,
+                    last: header.last_sequence(),
+                })
+            }
+            _ => None,
+        };
         ProduceEntry {
             partition,
             request_index: 0,
+            sequences,
             state,
         }
     }
