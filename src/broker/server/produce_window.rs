@@ -9,8 +9,6 @@ use std::time::Duration;
 
 use ringlog_base::types::{Monotonic, RecentBytes};
 
-use super::failed_batches::FailedBatches;
-
 /// The window of a new or idle connection. One request is always admitted.
 const INITIAL_SIZE: usize = 64 << 10;
 
@@ -20,8 +18,6 @@ const HORIZON_MIN: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct ProduceWindow {
-    /// The failures that the requests in the window, or still in the socket, may follow.
-    pub(super) failed_batches: FailedBatches,
     /// When each waiting request was admitted, and its size, oldest first.
     waiting: VecDeque<(Monotonic, usize)>,
     waiting_size: usize,

@@ -12,6 +12,7 @@ use ringlog_runtime::io::Notify;
 use ringlog_settings::security::listener::{ANONYMOUS, ListenerSecurity};
 use ringlog_settings::security::sasl::ServerExchange;
 
+use super::failed_batches::FailedBatches;
 use super::fetch_pace::FetchPace;
 use super::handshakes::Handshake;
 use super::produce_window::ProduceWindow;
@@ -68,6 +69,7 @@ pub struct Session {
     pub(super) software: OnceCell<[String; 2]>,
     pub(super) throttle: Throttle,
     pub(super) produce_window: RefCell<ProduceWindow>,
+    pub(super) failed_batches: RefCell<FailedBatches>,
     pub(super) share_connection: ShareConnection,
     /// Notified before each request is dispatched.
     pub(super) request_arrived: Notify,
@@ -91,6 +93,7 @@ pub(super) struct DetachedSession {
     software: OnceCell<[String; 2]>,
     paused: Range<Monotonic>,
     produce_window: ProduceWindow,
+    failed_batches: FailedBatches,
     fetch_pace: FetchPace,
     failed_lookups: u8,
 }
@@ -114,6 +117,7 @@ impl DetachedSession {
             software: self.software,
             throttle: Throttle::with_pauses(self.paused),
             produce_window: RefCell::new(self.produce_window),
+            failed_batches: RefCell::new(self.failed_batches),
             share_connection: ShareConnection::default(),
             request_arrived: Notify::new(),
             stream: Cell::new(None),
@@ -157,6 +161,7 @@ impl Session {
             software: OnceCell::new(),
             throttle: Throttle::default(),
             produce_window: RefCell::default(),
+            failed_batches: RefCell::default(),
             share_connection: ShareConnection::default(),
             request_arrived: Notify::new(),
             stream: Cell::new(None),
@@ -186,6 +191,7 @@ impl Session {
             software: self.software.clone(),
             paused: self.throttle.paused(),
             produce_window: self.produce_window.take(),
+            failed_batches: self.failed_batches.take(),
             fetch_pace: self.fetch_pace.get(),
             failed_lookups: self.failed_lookups.get(),
         }

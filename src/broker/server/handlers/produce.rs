@@ -495,7 +495,7 @@ fn count_failure(call: &Call, entry: &ProduceEntry) -> ProduceResult {
         report(&mut result, error, call.header.api_version);
     }
     if let Some(sequences) = entry.sequences {
-        let failed = &mut call.session.produce_window.borrow_mut().failed_batches;
+        let mut failed = call.session.failed_batches.borrow_mut();
         failed.review(entry.partition, sequences, &mut result);
     }
     call.count_error(result.error);
