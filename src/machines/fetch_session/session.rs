@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn forgetting_a_partition_keeps_the_offsets_and_slots_of_the_others() {
         let mut random = fastrand::Rng::with_seed(1);
-        let mut session = FetchSession::new(&[], false, std::iter::empty());
+        let mut session = FetchSession::new("", &[], false, std::iter::empty());
         // The fetch offset of each partition, and whether it is listed. Its number is its slot.
         let mut model = BTreeMap::<i32, (Offset, bool)>::new();
         for offset in 0..2000 {
