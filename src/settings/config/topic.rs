@@ -217,8 +217,9 @@ impl TopicSettings {
             },
             message_timestamp_before_max_ms: settings.number("message.timestamp.before.max.ms"),
             message_timestamp_after_max_ms: settings.number("message.timestamp.after.max.ms"),
-            min_insync_replicas: Some(size(settings, "min.insync.replicas"))
-                .filter(|_| settings.is_set("min.insync.replicas")),
+            min_insync_replicas: settings
+                .is_set("min.insync.replicas")
+                .then(|| size(settings, "min.insync.replicas")),
             retention_bytes: u64::try_from(settings.number("retention.bytes")).ok(),
             retention: match settings.number("retention.ms") {
                 ..0 => None,

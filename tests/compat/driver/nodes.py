@@ -127,7 +127,9 @@ class Nodes:
             voters = [f"{each.id}@{each.controller}" for each in self.all.values()]
             own |= {"controller.quorum.voters": ",".join(voters), "metrics.listener": ""}
         overrides = dict(each.split("=", 1) for each in self.overrides)
-        node.write_properties(SETTINGS | own | settings | overrides)
+        merged = SETTINGS | own | settings | overrides
+        # `None` leaves a key unset.
+        node.write_properties({key: value for key, value in merged.items() if value is not None})
 
     def program(self, node_id: int) -> Command:
         if self.is_kafka:
