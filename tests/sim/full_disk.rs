@@ -152,6 +152,8 @@ fn a_new_producers_second_batch_waits_for_its_rejected_first() {
         assert_eq!(send(0).await, ErrorCode::KafkaStorageError);
         world.set_disk_capacity(MachineId::FIRST, CAPACITY);
         reactor.sleep(PROMPTLY).await;
+        // The first attempt counts as having been in flight with the rejected batch.
+        assert_eq!(send(1).await, ErrorCode::NotEnoughReplicas);
         assert_eq!(send(1).await, ErrorCode::OutOfOrderSequenceNumber);
         assert_eq!([send(0).await, send(1).await], [ErrorCode::None; 2]);
     });

@@ -162,11 +162,11 @@ const STORED: [(ErrorCode, i64); 2] = [(ErrorCode::None, 11), (ErrorCode::None, 
 fn a_new_producers_second_batch_is_not_taken_before_its_first() {
     // The second is on its way when the first is answered; then both come again.
     let outcomes = sent_to_a_disk_that_comes_back(&[(0, 0), (0, 1), (0, 0), (0, 1)]);
+    assert_eq!(outcomes, [LATE, LATE, STORED[0], STORED[1]]);
+    // It gives the first up, learns of the gap, and starts a new epoch.
+    let outcomes = sent_to_a_disk_that_comes_back(&[(0, 0), (0, 1), (0, 1), (1, 0), (1, 1)]);
     let gap = (ErrorCode::OutOfOrderSequenceNumber, -1);
-    assert_eq!(outcomes, [LATE, gap, STORED[0], STORED[1]]);
-    // It gives the first up, and begins anew.
-    let outcomes = sent_to_a_disk_that_comes_back(&[(0, 0), (0, 1), (1, 0), (1, 1)]);
-    assert_eq!(outcomes, [LATE, gap, STORED[0], STORED[1]]);
+    assert_eq!(outcomes, [LATE, LATE, gap, STORED[0], STORED[1]]);
 }
 
 #[test]

@@ -105,8 +105,10 @@ fn a_standby_takes_over_from_a_secured_site() {
     ];
     let mut pair = Pair::start_with(&secured, &[]);
     let file = files.path().join("source.properties");
-    let properties = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
-                      sasl.username=mirror\nsasl.password=hunter2\n";
+    let properties = format!(
+        "bootstrap.servers={from}\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
+         sasl.username=mirror\nsasl.password=hunter2\n"
+    );
     fs::write(&file, properties).unwrap();
     let replacements = [
         ("site-a-1:9093", from.as_str()),

@@ -378,7 +378,7 @@ fn acls_survive_a_restart_and_close_only_their_resources() {
     let acls = ["closed", "open"].map(|name| allow(Read, Resource::Topic(name)));
     add(wire, acls.clone());
     assert_eq!(delete(wire, 3, [named("open")])[0].1, ["open"]);
-    broker.restart(&[]);
+    broker.restart(&["authorizer.class.name="]);
     assert_eq!(try_produce(&mut broker.connect(), &topics[0]), 0);
     broker.restart(&settings);
     let wire = &mut broker.connect();

@@ -77,6 +77,8 @@ fn a_copy_yields_on_a_busy_disk_unless_its_partition_lacks_a_replica() {
         &[
             "cluster.balance.mode=off",
             "broker.heartbeat.interval.ms=200",
+            // A copy that the partition needs for min ISR has no limit at all.
+            "min.insync.replicas=1",
             &rate,
         ],
     );
