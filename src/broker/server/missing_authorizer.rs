@@ -36,7 +36,8 @@ impl MissingAuthorizer {
     }
 
     fn is_from_broker(&self, call: &Call) -> bool {
-        let (shard, session) = (&call.node.shard, &call.session);
+        let shard = &call.node.shard;
+        let session = &call.session;
         let is_trusted = match &self.of_brokers {
             Some(authorizer) => shard.with_image(|image| {
                 authorizer.allows_cluster_action(image.acls(), session.principal(), call.peer_ip())

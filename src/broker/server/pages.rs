@@ -35,7 +35,8 @@ fn blocked_page(request: &Request) -> Response {
 }
 
 fn check_ready(monitor: &Monitor) -> Result<(), &'static str> {
-    let (config, shard) = (&monitor.config, &monitor.shard);
+    let config = &monitor.config;
+    let shard = &monitor.shard;
     // This also stops a rolling restart that removes the authorizer. A controller still votes.
     if config.lacks_authorizer() && shard.image().acls().count() > 0 && config.cluster().is_broker {
         return Err("the metadata has ACLs, but authorizer.class.name is not set");

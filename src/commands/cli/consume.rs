@@ -280,7 +280,8 @@ async fn follow_added_partitions(
     if args.exit_at_end || !args.partitions.is_empty() {
         return std::future::pending().await;
     }
-    let (admin, names) = (Admin::new(&session.client), args.topic_names());
+    let admin = Admin::new(&session.client);
+    let names = args.topic_names();
     let interval = session.client.options().metadata_max_age;
     let interval = interval.clamp(PARTITION_CHECK_INTERVAL_MIN, PARTITION_CHECK_INTERVAL_MAX);
     loop {

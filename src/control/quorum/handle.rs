@@ -105,7 +105,8 @@ impl Quorum {
     /// The voters that are also brokers, as of the last applied entry. A voter that this node has
     /// never reached is assumed to have the same roles.
     pub fn combined_voters(&self) -> Vec<NodeId> {
-        let (links, replica) = (self.node.links.borrow(), self.node.replica.borrow());
+        let links = self.node.links.borrow();
+        let replica = self.node.replica.borrow();
         let own = &self.node.options.config.is_broker;
         let ids = replica.membership.voters.iter().map(|it| it.node_id());
         ids.filter(|id| *links.is_broker.get(id).unwrap_or(own))

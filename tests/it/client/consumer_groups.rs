@@ -235,7 +235,8 @@ fn latest_skips_no_record_of_a_partition_that_is_added_after_the_subscription() 
             poll_until(&[&member], || member.partition_count() == 1).await;
             let first = TopicPartition::new(topic.as_str(), 0);
             assert_eq!(member.consumer.position(&first).await, Ok(1));
-            let (admin, grown) = (Admin::new(&client), [(topic.as_str(), 2)]);
+            let admin = Admin::new(&client);
+            let grown = [(topic.as_str(), 2)];
             admin.create_partitions(&grown, false).await.unwrap();
             client.refresh().await.unwrap();
             // The member takes the new partition only at its next poll.

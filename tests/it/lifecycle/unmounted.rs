@@ -84,7 +84,8 @@ fn log_dirs(paths: &[&Path]) -> String {
 #[test]
 fn a_single_node_starts_below_an_absent_mount_only_after_an_explicit_format() {
     let Some(host) = Host::new() else { return };
-    let (data, other) = (host.disk.join("data"), host.root.path().join("other"));
+    let data = host.disk.join("data");
+    let other = host.root.path().join("other");
     start_in_vain(&data, &[], host.enter()).check(&[ABSENT, "ringlog format"]);
     start_in_vain(&other, &[&log_dirs(&[&other, &data])], host.enter()).check(&[ABSENT]);
     assert!(host.is_untouched() && !other.exists());

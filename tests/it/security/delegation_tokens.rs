@@ -95,7 +95,8 @@ pub(super) fn log_in(broker: &TestBroker, token: &Token) -> Option<(Wire, i64)> 
     let mut wire = broker.connect();
     let first = format!("n={},r=nonce,tokenauth=true", token.token_id);
     let salted_password = |salt: &[u8], count| {
-        let (password, mut salted) = (STANDARD.encode(&token.hmac), [0; 32]);
+        let password = STANDARD.encode(&token.hmac);
+        let mut salted = [0; 32];
         let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
         pbkdf2::derive(algorithm, count, salt, password.as_bytes(), &mut salted);
         salted

@@ -71,7 +71,8 @@ fn a_running_node_rejects_clients_from_the_first_acl_but_votes_and_replicates() 
     cluster.start_nodes(&[2]);
     wait_for_isr_size(&cluster, &led, 2);
     wait_for("a replicated write", || {
-        let (wire, records) = (&mut cluster.connect(1), batch(&["copied"]));
+        let wire = &mut cluster.connect(1);
+        let records = batch(&["copied"]);
         let response = produce_in(wire, 13, ACKS_ALL, &followed, 0, &records);
         (response.error_code == 0).then_some(())
     });

@@ -116,7 +116,8 @@ fn a_cluster_closes_connections_on_every_broker_and_keeps_its_own_users() {
     };
     let [first, second] = [1, 2].map(|id| format!("SCRAM-SHA-256=[name=node{id},password=secret]"));
     for id in [1, 2] {
-        let (client, controller) = (cluster.address(id), cluster.controller_address(id));
+        let client = cluster.address(id);
+        let controller = cluster.controller_address(id);
         let scram = scram_address(&cluster, id);
         let lines = format!(
             "listeners=PLAINTEXT://{client},SCRAM://{scram},CONTROLLER://{controller}\n\

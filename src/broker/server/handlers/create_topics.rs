@@ -184,7 +184,8 @@ fn configs(
     description: &TopicDescription,
     topic: &TopicCreation,
 ) -> Vec<CreatableTopicConfigs> {
-    let (overrides, factor) = (&topic.configs, topic.replication_factor as usize);
+    let overrides = &topic.configs;
+    let factor = topic.replication_factor as usize;
     let mut described = description.with(overrides);
     replication_defaults::show_for_topic(&call.node.shard.image(), factor, &mut described);
     let described = described.into_iter().map(|one| {

@@ -185,7 +185,8 @@ async fn validate_all(
                 partition: data.index,
             };
             if let EntryState::Complete(rejected) = &state {
-                let (shard, records) = (&call.node.shard, sent.bytes(frame));
+                let shard = &call.node.shard;
+                let records = sent.bytes(frame);
                 shard.add_rejected_batch(partition, &topic.name, records, rejected.error);
             }
             entries.push(ProduceEntry::new(partition, state));

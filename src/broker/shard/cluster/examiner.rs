@@ -52,7 +52,8 @@ impl Examiner {
 
 /// Runs one trial at a time, until the node stops.
 pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
-    let (examiner, reactor) = (&node.health.examiner, core.reactor());
+    let examiner = &node.health.examiner;
+    let reactor = core.reactor();
     while !node.is_stopped() {
         match examiner.next_step(&core) {
             Step::RunTrial(members) => run_trial(&core, &node, members).await,
@@ -69,7 +70,8 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
 
 /// Reports a slow broker as soon as that is certain, while its test may go on.
 async fn run_trial(core: &Rc<Core>, node: &ClusterNode, members: [Member; 3]) {
-    let (state, reactor) = (&node.health.examiner.state, core.reactor());
+    let state = &node.health.examiner.state;
+    let reactor = core.reactor();
     let observe = |slow: SlowBroker| {
         let is_reported = state.borrow_mut().observe(reactor.now(), slow);
         if is_reported {

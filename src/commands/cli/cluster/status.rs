@@ -164,7 +164,8 @@ impl Status {
     }
 
     fn write_few_replicas(&self, out: &mut impl Write) -> std::io::Result<()> {
-        let (topics, factor) = (self.topics_with_few_replicas(), self.usual_factor());
+        let topics = self.topics_with_few_replicas();
+        let factor = self.usual_factor();
         let Some(first) = topics.first() else {
             return Ok(());
         };

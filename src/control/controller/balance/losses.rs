@@ -82,7 +82,8 @@ impl Round {
         id: NodeId,
         history: &mut History,
     ) -> bool {
-        let (state, broker) = (self.state(of), &self.members[self.indexes[&id]].condition);
+        let state = self.state(of);
+        let broker = &self.members[self.indexes[&id]].condition;
         if !broker.is_degraded || broker.withdrawal.is_some() || state.isr.contains(&id) {
             return false;
         }

@@ -91,7 +91,8 @@ fn a_stopping_leader_hands_over_and_releases_the_application() {
 fn a_leader_whose_disk_hangs_hands_over() {
     for seed in 0..3 {
         let cluster = Cluster::started(seed, 3);
-        let (old, began) = (cluster.leader(), cluster.sim.now());
+        let old = cluster.leader();
+        let began = cluster.sim.now();
         cluster
             .sim
             .hang_disk(cluster.members[old].machine, "/".as_ref(), SECOND * 15);
@@ -106,7 +107,8 @@ fn a_leader_whose_disk_hangs_hands_over() {
 fn a_follower_whose_disk_hangs_applies_what_the_others_have_committed() {
     for seed in 0..3 {
         let mut cluster = Cluster::started(seed, 3);
-        let (leader, follower) = (cluster.leader(), (cluster.leader() + 1) % 3);
+        let leader = cluster.leader();
+        let follower = (cluster.leader() + 1) % 3;
         let machine = cluster.members[follower].machine;
         cluster.sim.hang_disk(machine, "/".as_ref(), SECOND * 15);
         cluster.write(leader, 5, 8);

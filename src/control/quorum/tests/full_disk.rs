@@ -11,7 +11,8 @@ const LARGE: usize = 5 << 20;
 
 fn set_full(cluster: &Cluster, nodes: &[usize], is_full: bool) {
     for &node in nodes {
-        let (machine, path) = (cluster.members[node].machine, Path::new("/disk-0"));
+        let machine = cluster.members[node].machine;
+        let path = Path::new("/disk-0");
         let used_size = is_full.then_some(u64::MAX);
         cluster.sim.fill_disk(machine, path, used_size);
     }

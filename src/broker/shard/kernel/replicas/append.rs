@@ -228,13 +228,15 @@ impl Core {
 
     /// Returns whether a batch follows a first one that was rejected before it reached `replica`.
     fn follows_early_rejection(&self, replica: &Replica, header: &BatchHeader) -> bool {
-        let (rejections, partition) = (&self.replicas.early_rejections, replica.partition());
+        let rejections = &self.replicas.early_rejections;
+        let partition = replica.partition();
         let producer = header.producer();
         let Some(producer) = producer.filter(|it| rejections.may_have(it, partition.partition))
         else {
             return false;
         };
-        let (now, log) = (self.reactor.recent(), replica.log());
+        let now = self.reactor.recent();
+        let log = replica.log();
         let is_known = log.state().producers.get(producer.id).is_some();
         rejections.has_gap(now, partition, &log.partition().topic, &producer, is_known)
     }

@@ -156,7 +156,8 @@ impl Core {
         };
         let replica = self.replica(&partition);
         if replica.is_none_or(|it| it.log().state().producers.get(producer.id).is_none()) {
-            let (now, topic) = (self.reactor.now(), Topic::Id(partition.topic_id));
+            let now = self.reactor.now();
+            let topic = Topic::Id(partition.topic_id);
             let rejections = &self.replicas.early_rejections;
             rejections.add(now, topic, partition.partition, producer);
         }

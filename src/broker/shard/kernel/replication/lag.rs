@@ -22,9 +22,11 @@ pub(in crate::shard) fn replica_lags(image: &MetadataImage, replica: &Replica) -
     if !replica.is_leader() {
         return Vec::new();
     }
-    let (of, leader) = (replica.partition(), replica.leader());
+    let of = replica.partition();
+    let leader = replica.leader();
     let lags = leader.follower_lags().filter_map(|lag| {
-        let (node_id, state) = (lag.node_id, image.partition(of)?);
+        let node_id = lag.node_id;
+        let state = image.partition(of)?;
         let is_adding = image.partition_extra(of).adding.contains(&node_id);
         let is_degraded = image.is_degraded(state, node_id);
         // A very slow disk stalls again and again, and its broker is fenced each time.

@@ -27,7 +27,8 @@ impl Cluster {
     }
 
     fn min_isr(&self, of: TopicIdPartition) -> usize {
-        let (image, leader) = (self.image(), self.state(of).leader);
+        let image = self.image();
+        let leader = self.state(of).leader;
         image.min_isr_on(leader, of.topic_id, image.replication_factor(of))
     }
 

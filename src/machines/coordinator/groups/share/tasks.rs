@@ -116,7 +116,8 @@ impl ShareGroup {
 
     /// Forgets topics that no longer exist. The share coordinators delete their state themselves.
     fn forget_deleted_topics(&mut self, context: &mut Context<'_>) {
-        let (count, image) = (self.topics.len(), &context.shared.image);
+        let count = self.topics.len();
+        let image = &context.shared.image;
         for (_, deleted) in self
             .topics
             .extract_if(.., |id, _| image.topic(*id).is_none())

@@ -33,7 +33,8 @@ fn with_distant_node(seed: u64, round_trip_ms: u32) -> Cluster {
 /// Requires the victim to be degraded, to return after one probation, and to stay.
 #[track_caller]
 fn assert_one_probation(cluster: &Cluster) {
-    let (id, asked) = (cluster.victim, cluster.other);
+    let id = cluster.victim;
+    let asked = cluster.other;
     let has_left = || cluster.isr_count(asked, id) == 0;
     cluster.rig.within(6 * SECOND, has_left);
     assert_eq!(cluster.degraded(asked), [id]);

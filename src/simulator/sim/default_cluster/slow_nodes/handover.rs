@@ -36,7 +36,8 @@ fn a_broker_with_a_slow_disk_names_its_successors() {
 #[test]
 fn an_isolated_broker_leaves_no_client_waiting_for_it() {
     let cluster = Cluster::start(0, &["offsets.topic.num.partitions=3"]);
-    let (rig, id) = (&cluster.rig, cluster.victim);
+    let rig = &cluster.rig;
+    let id = cluster.victim;
     let lookup = |key| FindCoordinatorRequest::default().with_key(text(key));
     assert_eq!(rig.call(id, 3, lookup("a")).error_code, 0);
     for other in [cluster.controller, cluster.other] {

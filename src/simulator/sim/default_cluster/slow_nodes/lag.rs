@@ -22,7 +22,8 @@ fn with_growing_lag(seed: u64) -> Cluster {
 fn a_needed_broker_stays_degraded_while_it_copies() {
     for seed in seeds() {
         let cluster = with_growing_lag(seed);
-        let (id, asked) = (cluster.victim, cluster.controller);
+        let id = cluster.victim;
+        let asked = cluster.controller;
         let process = cluster.rig.node(cluster.other).process;
         cluster.rig.sim.kill(process);
         cluster.rig.sim.run_for(9 * SECOND);
@@ -35,7 +36,8 @@ fn a_needed_broker_stays_degraded_while_it_copies() {
 fn the_gauge_predicts_the_outage_and_is_zero_only_after_it() {
     for seed in seeds() {
         let cluster = with_growing_lag(seed);
-        let (rig, id) = (&cluster.rig, cluster.victim);
+        let rig = &cluster.rig;
+        let id = cluster.victim;
         let predicted = Duration::from_secs_f64(rig.metric(CATCH_UP_GAUGE));
         let began = rig.sim.now();
         rig.sim.kill(rig.node(cluster.other).process);

@@ -36,7 +36,8 @@ fn with_degraded_broker(seed: u64, is_swapped: bool) -> Cluster {
         latency: WRITE_TIME,
         ..disk(100_000_000)
     };
-    let (sim, machine) = (&cluster.rig.sim, cluster.machine(cluster.victim));
+    let sim = &cluster.rig.sim;
+    let machine = cluster.machine(cluster.victim);
     sim.limit_disk(machine, Path::new("/data"), limits);
     sim.run_for(5 * SECOND);
     assert_eq!(cluster.isr_count(cluster.other, cluster.victim), 0);
