@@ -1,10 +1,8 @@
 //! The replication factor of a topic whose creator does not choose one.
 
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_machines::metadata::{DEFAULT_FACTOR_KEY, MetadataImage};
 
 use super::machine::Controller;
-
-const DEFAULT_KEY: &str = "default.replication.factor";
 
 /// The most topics that a notice lists by name.
 const NAMED_COUNT_MAX: usize = 5;
@@ -12,9 +10,9 @@ const NAMED_COUNT_MAX: usize = 5;
 impl Controller {
     pub(super) fn default_replication_factor(&self) -> i16 {
         if self.cluster.is_none() {
-            return self.explicit_factor(DEFAULT_KEY).unwrap_or(1);
+            return self.explicit_factor(DEFAULT_FACTOR_KEY).unwrap_or(1);
         }
-        self.factor(DEFAULT_KEY)
+        self.factor(DEFAULT_FACTOR_KEY)
     }
 
     /// Returns the factor of an internal topic, whose own key is `key`.
@@ -23,7 +21,7 @@ impl Controller {
             return 1;
         }
         let configured = self.config.settings.number(key) as i16;
-        let floor = self.explicit_factor(DEFAULT_KEY).unwrap_or(1);
+        let floor = self.explicit_factor(DEFAULT_FACTOR_KEY).unwrap_or(1);
         self.factor(key).max(floor.min(configured))
     }
 
@@ -37,7 +35,7 @@ impl Controller {
     /// Returns a notice of the topics that have fewer replicas than new ones get from `next` on,
     /// if a new broker has raised that number.
     pub(super) fn notice_of_few_replicas(&self, next: &MetadataImage) -> Option<String> {
-        let default = self.config.settings.number(DEFAULT_KEY) as usize;
+        let default = self.config.settings.number(DEFAULT_FACTOR_KEY) as usize;
         let factor = next.usable_broker_count();
         if factor > default || factor <= self.image.usable_broker_count() {
             return None;
@@ -64,14 +62,11 @@ impl Controller {
         settings.is_set(key).then(|| settings.number(key) as i16)
     }
 
-    /// Returns the value of `key`. Unless that is set, the number of brokers caps it.
     fn factor(&self, key: &str) -> i16 {
         let image = &self.image;
         // A client that starts before all brokers must not get fewer replicas for good.
         let voters = self.soft.combined_voters.iter();
         let awaited_count = voters.filter(|id| image.broker(**id).is_none()).count();
-        let broker_count = (image.usable_broker_count() + awaited_count).max(1);
-        let capped = self.config.settings.number(key).min(broker_count as i64);
-        self.explicit_factor(key).unwrap_or(capped as i16)
+        image.factor_in(&self.config.settings, key, awaited_count) as i16
     }
 }

@@ -3,12 +3,12 @@
 mod cluster;
 mod degradation;
 mod difference;
-mod min_isr;
 mod mirrors;
 mod replica_counts;
+mod replication_settings;
 mod shared_map;
 
-pub use min_isr::{MIN_ISR_KEY, default_min_isr};
+pub use replication_settings::{DEFAULT_FACTOR_KEY, MIN_ISR_KEY, default_min_isr};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

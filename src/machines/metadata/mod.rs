@@ -42,7 +42,7 @@ pub use codec::RecordError;
 pub use codec::{encode_entry, may_hold_scram_keys, split_entry};
 pub use delta::MetadataDelta;
 pub use image::{ApplyError, BrokerImage, MetadataImage, PartitionImage, TopicImage};
-pub use image::{MIN_ISR_KEY, default_min_isr};
+pub use image::{DEFAULT_FACTOR_KEY, MIN_ISR_KEY, default_min_isr};
 pub use mirror::{
     MirrorImage, MirrorRecord, MirroredTopic, PromotedTopic, TopicSelection, can_be_mirrored,
     mirror_pattern,

@@ -111,3 +111,12 @@ fn an_existing_topic_needs_two_replicas_once_the_upgrade_is_finalized() {
         code(ErrorCode::NotEnoughReplicas)
     );
 }
+
+#[test]
+fn an_explicit_factor_of_1_is_kept_and_not_reported() {
+    let cluster = TestCluster::start(2, &["default.replication.factor=1"]);
+    assert_eq!(create_with_defaults(&cluster, "t").1, 1);
+    let status = finish(spawn(cluster.address(1), "status", ""), 0);
+    assert!(status.contains("Partitions: 1,"), "{status}");
+    assert!(!status.contains("fewer than"), "{status}");
+}

@@ -1,10 +1,8 @@
 //! Shows the values that the replication settings have while they are not set. They depend on the
 //! cluster, so the table of keys cannot give them.
 
-use ringlog_machines::metadata::{MIN_ISR_KEY, MetadataImage};
+use ringlog_machines::metadata::{DEFAULT_FACTOR_KEY, MIN_ISR_KEY, MetadataImage};
 use ringlog_settings::config::{Described, Settings};
-
-const FACTOR_KEY: &str = "default.replication.factor";
 
 /// Corrects the description of a topic with this replication factor.
 pub(super) fn show_for_topic(image: &MetadataImage, factor: usize, described: &mut [Described]) {
@@ -17,11 +15,8 @@ pub(super) fn show_for_broker(
     settings: &Settings,
     described: &mut [Described],
 ) {
-    let mut factor = settings.number(FACTOR_KEY) as usize;
-    if !settings.is_set(FACTOR_KEY) {
-        factor = factor.min(image.usable_broker_count()).max(1);
-        replace_default(described, FACTOR_KEY, factor);
-    }
+    let factor = image.factor_in(settings, DEFAULT_FACTOR_KEY, 0);
+    replace_default(described, DEFAULT_FACTOR_KEY, factor);
     show_for_topic(image, factor, described);
 }
 

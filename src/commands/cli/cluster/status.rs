@@ -8,8 +8,9 @@ use anyhow::{Result, anyhow};
 use clap::Args;
 use ringlog_base::types::{NodeId, Offset, Timestamp, TopicPartition};
 use ringlog_clients::client::{
-    Admin, BrokerFlags, ClientRole, PartitionView, QuorumMember, QuorumView,
+    Admin, BrokerFlags, ClientRole, ConfigTarget, PartitionView, QuorumMember, QuorumView,
 };
+use ringlog_machines::metadata::DEFAULT_FACTOR_KEY;
 use serde_json::{Value, json};
 
 use super::catch_up::CatchUp;
@@ -60,13 +61,12 @@ struct Counts {
     replicas: usize,
 }
 
-/// The default of `default.replication.factor`.
-const USUAL_REPLICATION_FACTOR: usize = 3;
-
 struct Health {
     flags: BrokerFlags,
     /// `None` if the broker did not list its directories in time.
     offline_log_dirs: Option<Vec<String>>,
+    /// `None` if the broker did not describe it in time, or the user may not see it.
+    default_factor: Option<usize>,
 }
 
 impl Health {
@@ -151,21 +151,24 @@ impl Status {
             .collect()
     }
 
-    /// Returns the replication factor that a new topic gets by default.
-    fn usual_factor(&self) -> usize {
-        self.layout.brokers.len().min(USUAL_REPLICATION_FACTOR)
+    /// Returns the replication factor of a new topic, if a broker has described it.
+    fn default_factor(&self) -> Option<usize> {
+        let factors = self.health.values().filter_map(|it| it.default_factor);
+        factors.min()
     }
 
-    /// Returns the topics with a partition that has fewer replicas than a new one would.
-    fn topics_with_few_replicas(&self) -> BTreeSet<&str> {
+    /// Returns the topics with a partition that has fewer than `factor` replicas.
+    fn topics_below(&self, factor: usize) -> BTreeSet<&str> {
         let keys = self.layout.partitions.keys();
-        let few = keys.filter(|key| self.layout.target(key).len() < self.usual_factor());
+        let few = keys.filter(|key| self.layout.target(key).len() < factor);
         few.map(|key| &*key.topic).collect()
     }
 
     fn write_few_replicas(&self, out: &mut impl Write) -> std::io::Result<()> {
-        let topics = self.topics_with_few_replicas();
-        let factor = self.usual_factor();
+        let Some(factor) = self.default_factor() else {
+            return Ok(());
+        };
+        let topics = self.topics_below(factor);
         let Some(first) = topics.first() else {
             return Ok(());
         };
@@ -335,7 +338,7 @@ impl Status {
             "under_replicated": partitions_json(self.under_replicated()),
             "offline": partitions_json(self.offline()),
             "shared_rack": partitions_json(self.sharing_racks()),
-            "topics_with_few_replicas": self.topics_with_few_replicas(),
+            "topics_with_few_replicas": self.default_factor().map(|it| self.topics_below(it)),
             "has_copy_hold": self.has_copy_hold(),
             "reassignments": reassignments.collect::<Value>(),
         })
@@ -358,11 +361,14 @@ async fn read_health(session: &Session, layout: &Layout) -> BTreeMap<NodeId, Hea
             let listed = reactor
                 .timeout(HEALTH_TIMEOUT, admin.offline_log_dirs(id))
                 .await;
+            let described = reactor.timeout(HEALTH_TIMEOUT, default_factor(&admin, id));
+            let default_factor = described.await.flatten();
             Some((
                 id,
                 Health {
                     flags,
                     offline_log_dirs: listed.and_then(Result::ok),
+                    default_factor,
                 },
             ))
         })
@@ -372,6 +378,12 @@ async fn read_health(session: &Session, layout: &Layout) -> BTreeMap<NodeId, Hea
         health.extend(task.await);
     }
     health
+}
+
+async fn default_factor(admin: &Admin, id: NodeId) -> Option<usize> {
+    let target = ConfigTarget::Broker(id);
+    let entries = admin.describe_configs(&target, Some(&[DEFAULT_FACTOR_KEY]));
+    entries.await.ok()?.first()?.value.as_ref()?.parse().ok()
 }
 
 /// Returns the number of committed entries that a member lacks.

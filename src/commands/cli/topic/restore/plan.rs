@@ -7,6 +7,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 use ringlog_base::types::{NodeId, PartitionIndex, Timestamp, TopicId};
 use ringlog_clients::client::NewTopic;
 use ringlog_control::controller::RECORDS_PER_REQUEST_MAX;
+use ringlog_machines::metadata::{DEFAULT_FACTOR_KEY, MIN_ISR_KEY};
 use ringlog_settings::config::{
     DISABLE_COUNT, Lender, Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RestoreSource,
     STORE_URL, Settings, StoreLocation, TopicSettings, VALUE_SIZE_MAX,
@@ -24,9 +25,6 @@ const DROPPED_KEYS: [&str; 2] = [
     "follower.replication.throttled.replicas",
 ];
 
-const MIN_ISR: &str = "min.insync.replicas";
-const DEFAULT_FACTOR: &str = "default.replication.factor";
-
 /// The broker keys that decide what a topic without its own retention deletes.
 const RETENTION_KEYS: [&str; 5] = [
     "log.cleanup.policy",
@@ -38,7 +36,7 @@ const RETENTION_KEYS: [&str; 5] = [
 
 /// The broker keys that the checks read.
 pub(super) fn broker_keys() -> Vec<&'static str> {
-    [&RETENTION_KEYS[..], &[STORE_URL, DEFAULT_FACTOR]].concat()
+    [&RETENTION_KEYS[..], &[STORE_URL, DEFAULT_FACTOR_KEY]].concat()
 }
 
 /// The values of [`broker_keys`] on each broker. Empty if the user may not describe them.
@@ -96,16 +94,18 @@ impl Plan {
     /// durable than the stored one without any error.
     pub(super) fn check_min_isr(&self, brokers: &Brokers) -> Result<()> {
         let number = |values: &Overrides, key| values.get(key)?.trim().parse::<i32>().ok();
-        let defaults = brokers.values().filter_map(|it| number(it, DEFAULT_FACTOR));
+        let defaults = brokers
+            .values()
+            .filter_map(|it| number(it, DEFAULT_FACTOR_KEY));
         let factor = self.topic.replication_factor.map(i32::from);
         if let Some(factor) = factor.or_else(|| defaults.min())
-            && let Some(min_isr) = number(&self.topic.configs, MIN_ISR)
+            && let Some(min_isr) = number(&self.topic.configs, MIN_ISR_KEY)
             && min_isr > factor
-            && !self.overridden.contains_key(MIN_ISR)
+            && !self.overridden.contains_key(MIN_ISR_KEY)
         {
             bail!(
-                "the stored {MIN_ISR}={min_isr} exceeds the replication factor {factor}; raise \
-                 --replication-factor, or pass --config {MIN_ISR}={factor}"
+                "the stored {MIN_ISR_KEY}={min_isr} exceeds the replication factor {factor}; \
+                 raise --replication-factor, or pass --config {MIN_ISR_KEY}={factor}"
             );
         }
         Ok(())

@@ -1,13 +1,15 @@
-//! The min ISR that applies to a partition. Leaders, followers and the controller derive it from
-//! the same metadata.
+//! The replication factor and min ISR in effect. Leaders, followers and the controller derive them
+//! from the same metadata.
 
 use std::sync::Arc;
 
 use ringlog_base::types::{NodeId, Release, TopicId, TopicIdPartition};
+use ringlog_settings::config::Settings;
 
 use super::{MetadataImage, TopicImage};
 use crate::metadata::ConfigResource;
 
+pub const DEFAULT_FACTOR_KEY: &str = "default.replication.factor";
 pub const MIN_ISR_KEY: &str = "min.insync.replicas";
 
 /// Returns the min ISR of a partition for which no setting gives one. It is never so high that one
@@ -17,6 +19,18 @@ pub fn default_min_isr(replication_factor: usize) -> usize {
 }
 
 impl MetadataImage {
+    /// Returns the replication factor in `key`. Unless that is set, the number of brokers caps it,
+    /// including `awaited_count` that have yet to register.
+    pub fn factor_in(&self, settings: &Settings, key: &str, awaited_count: usize) -> usize {
+        let factor = settings.number(key) as usize;
+        if settings.is_set(key) {
+            return factor;
+        }
+        factor
+            .min(self.usable_broker_count() + awaited_count)
+            .max(1)
+    }
+
     /// Returns whether [`default_min_isr`] applies. Releases before 0.9.0 assume 1, and all nodes
     /// must agree.
     pub fn has_default_min_isr(&self) -> bool {
