@@ -29,6 +29,7 @@ const SMALL: &[&str] = &[
 
 /// A log directory on a real disk, gone with the value.
 pub(crate) fn directory() -> TempDir {
+    super::watchdog::watch();
     tempfile::Builder::new()
         .prefix("it-")
         .tempdir_in(env!("CARGO_TARGET_TMPDIR"))

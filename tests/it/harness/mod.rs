@@ -12,6 +12,7 @@
 //! | `fake_host` | sysfs and procfs trees for `ringlog tune` |
 //! | `extremes` | request bodies with every field at its extremes |
 //! | `exposition` | a strict reader of what Prometheus scrapes |
+//! | `watchdog` | the limit on a test's time |
 //! | `topics`, `records` | what tests say often: create, produce, fetch; batches, broken ones too |
 
 pub(crate) mod broker;
@@ -28,4 +29,5 @@ pub(crate) mod share_worker;
 pub(crate) mod small_disk;
 pub(crate) mod topics;
 pub(crate) mod transactor;
+mod watchdog;
 pub(crate) mod wire;

@@ -8,6 +8,7 @@ use crate::broker::TestBroker;
 
 /// Returns a command for the program under test, without arguments.
 pub(crate) fn ringlog() -> Command {
+    super::watchdog::watch();
     Command::new(env!("CARGO_BIN_EXE_ringlog"))
 }
 
