@@ -142,8 +142,22 @@ async fn produce(
 
 impl Cluster {
     fn start(seed: u64, settings: &[&str]) -> Cluster {
+        Cluster::of(Rig::start(seed, 3, &[&SETTINGS, settings].concat()))
+    }
+
+    /// Like [`Cluster::start`], but the nodes measure disks of this speed at startup.
+    fn on_disks(bytes_per_second: u64, settings: &[&str]) -> Cluster {
         let settings = [&SETTINGS, settings].concat();
-        let rig = Rig::start(seed, 3, &settings);
+        let mut rig = Rig::start(0, 3, &settings);
+        for node in &rig.nodes {
+            rig.sim.kill(node.process);
+            (rig.sim).limit_disk(node.machine, Path::new("/data"), disk(bytes_per_second));
+        }
+        rig.restart(&settings);
+        Cluster::of(rig)
+    }
+
+    fn of(rig: Rig) -> Cluster {
         for (topic, replicas) in TOPICS.into_iter().zip([[1, 2, 3], [2, 3, 1], [3, 1, 2]]) {
             rig.create(topic, 1, &replicas);
         }
@@ -427,8 +441,8 @@ fn nothing_moves_at_full_speed_if_a_node_is_slightly_slower_or_far_away() {
 fn two_busy_nodes_carry_more_than_they_could_with_a_slow_third() {
     const SLOW_BYTES_PER_SECOND: usize = 1_000_000;
     let [_, cluster] = [false, true].map(|is_enabled| {
-        let cluster = Cluster::start(0, &[&format!("cluster.degradation.enable={is_enabled}")]);
-        (1..=3).for_each(|id| cluster.limit_disk(id, 5_000_000));
+        let setting = format!("cluster.degradation.enable={is_enabled}");
+        let cluster = Cluster::on_disks(5_000_000, &[&setting]);
         cluster.limit_disk(cluster.victim, SLOW_BYTES_PER_SECOND as u64);
         cluster.send(&TOPICS, FULL_SPEED);
         cluster.rig.sim.run_for(15 * SECOND);
@@ -505,8 +519,16 @@ fn a_degraded_broker_stands_in_for_a_second_one_that_fails() {
 
 #[test]
 fn a_node_that_copies_a_backlog_leaves_room_for_producers() {
+    // One run's median depends on how the producers' pauses align with the copies.
+    let runs = [0, 1].map(medians_during_and_after_a_copy);
+    let during: Duration = runs.iter().map(|it| it.0).sum();
+    let after: Duration = runs.iter().map(|it| it.1).sum();
+    assert!(during < 2 * after, "{runs:?}");
+}
+
+fn medians_during_and_after_a_copy(seed: u64) -> (Duration, Duration) {
     const BYTES_PER_SECOND: u64 = 8_000_000;
-    let mut cluster = Cluster::start(0, &[]);
+    let mut cluster = Cluster::start(seed, &[]);
     let (id, other) = (cluster.victim, cluster.other);
     cluster
         .rig
@@ -534,6 +556,5 @@ fn a_node_that_copies_a_backlog_leaves_room_for_producers() {
     cluster
         .rig
         .within(left, || cluster.isr_count(other, id) == 7);
-    let after = median(cluster.latencies(3 * SECOND));
-    assert!(during < 2 * after, "{during:?} {after:?}");
+    (during, median(cluster.latencies(3 * SECOND)))
 }
