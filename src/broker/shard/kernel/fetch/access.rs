@@ -179,7 +179,14 @@ fn replicate(
     // Consumers of a follower see records only when it has the high watermark.
     bounds.is_cut_short =
         core.replication.config.fetches_by_rack && replica.tell_high_watermark(node_id);
-    let mut access = Access::up_to(replica.read_bound(Isolation::LogEnd), bounds);
+    // No commit waits for a replica that is left out. With committed records only, it need not
+    // truncate its log on a slow disk when this leader fails, and the ISR needs it at once.
+    let end_bound = if is_left_out {
+        replica.high_watermark()
+    } else {
+        replica.read_bound(Isolation::LogEnd)
+    };
+    let mut access = Access::up_to(end_bound, bounds);
     if !is_in_sync
         && replica.state.role.throttled().as_leader
         && let Some(rate) = core.replication.rates().leader

@@ -356,6 +356,10 @@ impl Replica {
             if core.replication.config.fetches_by_rack {
                 self.follower_watches.fire(core);
                 self.outgoing_lanes.wake();
+            } else if self.is_leader() && self.leader().followers().iter().any(|it| !it.is_in_sync)
+            {
+                // A degraded follower reads up to the high watermark.
+                self.follower_watches.fire(core);
             }
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ringlog_base::types::NodeId;
 use ringlog_runtime::io::sim::DiskLimits;
 
-use super::{Cluster, LIGHT, Load, SECOND, disk, seeds};
+use super::{Cluster, LIGHT, Load, MILLISECOND, SECOND, disk, seeds};
 
 const WRITE_TIME: Duration = Duration::from_millis(300);
 
@@ -79,4 +79,25 @@ fn a_killed_node_costs_at_most_two_seconds_more_and_the_copy() {
 fn a_stopped_node_costs_only_the_copy_and_a_commit() {
     // The first commit can also wait for two writes.
     assert_gaps(stop, HEALTHY_GAP + 2 * COPY_TIME_MAX);
+}
+
+/// A truncation takes many writes in a row.
+#[test]
+fn a_degraded_broker_has_no_records_that_the_next_leader_lacks() {
+    for seed in seeds() {
+        let cluster = with_degraded_broker(seed, false);
+        let (sim, leader) = (&cluster.rig.sim, cluster.machine(cluster.other));
+        let successor = cluster.machine(cluster.controller);
+        // Long enough for the degraded broker's next fetch.
+        let cut_time = 700 * MILLISECOND;
+        sim.partition(leader, successor);
+        sim.run_for(cut_time);
+        kill(&cluster, cluster.other);
+        sim.reset_connections(cluster.rig.node(cluster.controller).process);
+        sim.heal(leader, successor);
+        let gap = cluster.longest(12 * SECOND) - cut_time;
+        let gap_max = HEALTHY_GAP + ADDED_GAP_MAX + COPY_TIME_MAX;
+        assert!(gap <= gap_max, "seed {seed}: {gap:?}");
+        cluster.assert_nothing_lost();
+    }
 }
