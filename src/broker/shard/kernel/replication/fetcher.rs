@@ -11,6 +11,7 @@
 //! of its responses, so at most two wait there.
 
 mod selection;
+mod window;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -21,15 +22,14 @@ use futures_lite::future;
 use ringlog_base::protocol::messages::fetch_request::ReplicaState;
 use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
 use ringlog_base::protocol::{Api, from_uuid};
-use ringlog_base::types::{
-    KafkaErrorCode, Monotonic, NodeId, Offset, RecentBytes, TopicIdPartition,
-};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
 use ringlog_clients::client::replica_session::Session;
 use ringlog_clients::client::{ClientError, Connection};
 use ringlog_machines::partition::JOIN_TIME_MAX;
 use ringlog_runtime::io::Notify;
 
 use self::selection::{Limit, Selection, limit_of, select};
+use self::window::ResponseWindow;
 use super::brokers::Broker;
 use super::response::{self, Fetched};
 use super::standing::StandingConnection;
@@ -41,10 +41,6 @@ use crate::shard::kernel::replicas::replica::Replica;
 /// The first version of Fetch with the follower's broker epoch, and the last that followers use.
 const FETCH_VERSION_MIN: i16 = 15;
 const FETCH_VERSION_MAX: i16 = 17;
-
-/// A response may be this much larger than the recent ones together. Nothing in it is acknowledged
-/// until all has arrived, so a slow link needs small ones.
-const RESPONSE_SIZE_STEP: usize = 16 << 10;
 
 /// How long a round waits for its records to be stored before it leaves partitions out.
 const STORE_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -135,7 +131,7 @@ impl Fetchers {
 
 #[derive(Default)]
 struct Fetcher {
-    received: RefCell<RecentBytes>,
+    window: RefCell<ResponseWindow>,
     partitions: RefCell<BTreeMap<TopicIdPartition, Rc<Followed>>>,
     /// A partition was added or has a new leader epoch, or the last one was removed.
     changed: Notify,
@@ -148,6 +144,25 @@ struct Fetcher {
 }
 
 impl Fetcher {
+    /// Records a round that has just received `size` bytes.
+    fn time_round(&self, core: &Core, began: Monotonic, size: usize, waits_for_disk: bool) {
+        let now = core.reactor.recent();
+        let mut window = self.window.borrow_mut();
+        if size == 0 && waits_for_disk {
+            window.waited_for_disk(now.since(began));
+        } else {
+            window.received(began, now, size);
+        }
+    }
+
+    async fn wait_until_stored(&self, core: &Core, appended: &[Rc<Followed>]) {
+        let began = core.reactor.recent();
+        let storing = stored(core, appended);
+        core.reactor.timeout(STORE_WAIT_MAX, storing).await;
+        let time = core.reactor.recent().since(began);
+        self.window.borrow_mut().waited_for_disk(time);
+    }
+
     /// Adjusts the pace of the balancer's copies after a round that has stored `size` bytes.
     fn time_copy(&self, core: &Core, began: Monotonic, size: usize, reserved_size: usize) {
         let time = core.reactor.now().since(began);
@@ -386,13 +401,16 @@ async fn round(
         response_size_max,
         reservation,
         backlog_reservation,
+        waits_for_disk,
     } = select(core, fetcher);
+    let began = core.reactor.recent();
     if wanted.is_empty() {
         let due = future::or(changed, core.reactor.sleep(wait));
-        return Ok(standing.idle(core, &connection, due).await?);
+        standing.idle(core, &connection, due).await?;
+        fetcher.time_round(core, began, 0, waits_for_disk);
+        return Ok(());
     }
-    let began = core.reactor.recent();
-    let size_max = RESPONSE_SIZE_STEP + fetcher.received.borrow_mut().get(began);
+    let size_max = fetcher.window.borrow_mut().size_max(began);
     let size_max = size_max.min(response_size_max);
     let request = complete(core, session.request(&wanted), wait, size_max);
     let timeout = wait + core.replication.config.replica_socket_timeout;
@@ -412,18 +430,13 @@ async fn round(
         error => return Err(RoundError::Rejected(error)),
     }
     let size = records_size(&response);
-    fetcher
-        .received
-        .borrow_mut()
-        .add(began, core.reactor.recent(), size);
+    fetcher.time_round(core, began, size, waits_for_disk);
     let is_paced = backlog_reservation.is_some();
     let appended = apply(core, fetcher, session, response, is_paced);
     drop(backlog_reservation);
     let reserved_size = reservation.map(|it| it.size);
     if !appended.is_empty() {
-        core.reactor
-            .timeout(STORE_WAIT_MAX, stored(core, &appended))
-            .await;
+        fetcher.wait_until_stored(core, &appended).await;
     }
     if let Some(reserved_size) = reserved_size.filter(|_| size > 0) {
         fetcher.time_copy(core, began, size, reserved_size);

@@ -101,3 +101,21 @@ fn a_degraded_broker_has_no_records_that_the_next_leader_lacks() {
         cluster.assert_nothing_lost();
     }
 }
+
+/// Each step of the failover then waits for a flush, but the copy must take only a few.
+#[test]
+fn slow_flushes_do_not_shrink_the_responses_of_a_copy() {
+    const FLUSH_TIME: Duration = Duration::from_secs(2);
+    let cluster = Cluster::under(0, LOAD, &[]);
+    let limits = DiskLimits {
+        flush_time: FLUSH_TIME,
+        ..disk(100_000_000)
+    };
+    let machine = cluster.machine(cluster.victim);
+    (cluster.rig.sim).limit_disk(machine, Path::new("/data"), limits);
+    cluster.rig.sim.run_for(20 * SECOND);
+    assert_eq!(cluster.isr_count(cluster.other, cluster.victim), 0);
+    kill(&cluster, cluster.other);
+    let has_rejoined = || cluster.isr_count(cluster.controller, cluster.victim) == 3;
+    cluster.rig.within(10 * FLUSH_TIME, has_rejoined);
+}

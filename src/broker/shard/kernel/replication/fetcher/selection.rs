@@ -27,6 +27,8 @@ pub(super) struct Selection<'a> {
     pub(super) wanted: Vec<(TopicIdPartition, Position)>,
     /// How long the partitions that are left out allow a poll to wait.
     pub(super) wait: Duration,
+    /// A partition is left out until its records are stored.
+    pub(super) waits_for_disk: bool,
     pub(super) response_size_max: usize,
     /// For the balancer's copies.
     pub(super) reservation: Option<Reservation<'a>>,
@@ -95,14 +97,15 @@ pub(super) fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
     let throttles = core.throttles();
     let backlog_rate = throttles.rebuild().rate(now);
     let limits = SizeLimits::of(core, &partitions);
+    let backlogged = backlogged_directories(&partitions, limits.response);
     let mut selection = Selection {
         response_size_max: limits.response,
         wanted: Vec::with_capacity(partitions.len()),
         wait: replication.config.replica_fetch_wait_max,
+        waits_for_disk: !backlogged.is_empty(),
         reservation: None,
         backlog_reservation: None,
     };
-    let backlogged = backlogged_directories(&partitions, limits.response);
     let since = fetcher.backlogged_at.take().unwrap_or(now);
     if !backlogged.is_empty() {
         fetcher.backlogged_at.set(Some(since));
@@ -121,6 +124,7 @@ pub(super) fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
         let size_max = match limit_of(core, replica) {
             _ if backlogged.contains(&replica.log().directory().as_os_str()) => None,
             _ if !followed.may_fetch(core) => {
+                selection.waits_for_disk = true;
                 // One that has just lost its lane needs a single flush, and producers wait for it.
                 selection.wait_at_most(now.since(followed.added_at.get()) / 4);
                 None
