@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use futures_lite::future;
 use ringlog_base::protocol::StrBytes;
 use ringlog_base::types::{KafkaErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use ringlog_formats::log_state::TransactionStatus;
@@ -102,7 +103,14 @@ fn is_trusted(core: &Rc<Core>, transaction: &Transaction) -> bool {
 
 async fn enlist(core: Rc<Core>, replica: Rc<Replica>, enlistment: Enlistment) {
     let (shard, producer_id) = (Shard { core }, enlistment.producer_id);
-    let response = (shard.core.seams.enlist)(&shard, enlistment).await;
+    // An isolated leader would only time out, and its clients would then try it again.
+    let redirected = async {
+        while replica.is_leader() && !shard.core.redirects_clients(&replica.partition()) {
+            replica.changed.notified().await;
+        }
+        Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)
+    };
+    let response = future::or(redirected, (shard.core.seams.enlist)(&shard, enlistment)).await;
     let leader_epoch = replica.is_leader().then(|| replica.leader().leader_epoch());
     let gate = &replica.transaction_gate;
     let writes = gate

@@ -1,12 +1,17 @@
 //! What the clients of a broker see while it gives up its leaders, or is cut off.
 
+use ringlog_base::protocol::latest::TxnOffsetCommitRequest;
+use ringlog_base::protocol::latest::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use ringlog_base::protocol::messages::{
     FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
 };
+use ringlog_base::types::KafkaErrorCode;
 use ringlog_runtime::io::sim::{DiskFault, MachineId};
 
 use super::{Cluster, LIGHT, MILLISECOND, SECOND, connect, seeds, warnings_during};
-use crate::sim::wire::text;
+use crate::sim::wire::{text, topic_name};
 
 /// The new leaders are known to every client at once, as after a preferred election.
 #[test]
@@ -64,4 +69,42 @@ fn an_isolated_broker_leaves_no_client_waiting_for_it() {
         listed.any(|it| it == metadata.controller_id),
         "{metadata:?}"
     );
+}
+
+/// The group's coordinator cannot reach the transaction's. Clients repeat the commit at the same
+/// broker after any error that does not send them elsewhere.
+#[test]
+fn an_isolated_broker_sends_transactional_offset_commits_elsewhere() {
+    let cluster = Cluster::start(0, &["offsets.topic.num.partitions=3"]);
+    let (rig, id) = (&cluster.rig, cluster.victim);
+    let key_at = |key_type: i8, node: i32| {
+        let mut keys = (0..100).map(|it| text(&it.to_string()));
+        let found = keys.find(|key| {
+            let lookup = FindCoordinatorRequest::default().with_key_type(key_type);
+            rig.call(node, 3, lookup.with_key(key.clone())).node_id.0 == node
+        });
+        found.unwrap()
+    };
+    let partition = TxnOffsetCommitRequestPartition::default();
+    let topic = TxnOffsetCommitRequestTopic::default()
+        .with_name(topic_name("t1"))
+        .with_partitions(vec![partition]);
+    let commit = TxnOffsetCommitRequest::default()
+        .with_group_id(key_at(0, id).into())
+        .with_transactional_id(key_at(1, cluster.other).into())
+        .with_topics(vec![topic]);
+    rig.sim.run_for(SECOND);
+    for other in [cluster.controller, cluster.other] {
+        (rig.sim).partition(cluster.machine(id), cluster.machine(other));
+    }
+    rig.sim.run_for(5 * SECOND);
+    assert_eq!(rig.metric("node_isolated"), 0.0);
+
+    // The first commit waits when the isolation begins, and the second arrives after it.
+    let began = rig.sim.now();
+    for _ in 0..2 {
+        let error = rig.call(id, 5, commit.clone()).topics[0].partitions[0].error_code;
+        assert_eq!(error, KafkaErrorCode::NOT_COORDINATOR.code());
+    }
+    assert!(rig.sim.now().since(began) < 8 * SECOND);
 }
