@@ -292,9 +292,11 @@ impl Cluster {
     /// Runs node 1 alone, and then turns it into the first member of the cluster.
     pub(super) fn grow_from_single_node(&mut self) {
         self.format(1);
+        let mut has_served = false;
         for _ in 0..=self.shared.below(2) {
             self.start(1);
             self.run_for(self.up_to(&[500, 2_000]));
+            has_served |= self.is_serving(1);
             self.end_and_wait(1, self.shared.pick(&ENDINGS));
         }
         self.shared.is_clustered.set(true);
@@ -306,7 +308,8 @@ impl Cluster {
         self.restart_after(1, Duration::ZERO);
         self.format(2);
         self.restart_after(2, self.outage());
-        if self.shared.one_in(2) {
+        // A node without metadata has nothing to convert, and a new quorum waits for all voters.
+        if self.shared.one_in(2) && has_served {
             self.eventually(|cluster| cluster.check_voters(vec![1, 2]));
         }
         self.format(3);

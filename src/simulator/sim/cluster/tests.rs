@@ -161,6 +161,15 @@ fn a_reassigned_replica_that_cannot_be_listed_may_stay() {
     assert_eq!(run_cluster_seed(&options).violation, None);
 }
 
+#[test]
+fn a_single_node_that_never_served_forms_a_new_cluster() {
+    let options = ClusterOptions {
+        steps: 1,
+        ..ClusterOptions::new(431)
+    };
+    assert_eq!(run_cluster_seed(&options).violation, None);
+}
+
 /// Records 0 to 2 of one producer, with the keys 0, 1 and 0. Record 1 is committed at offset 5.
 fn three_records() -> PartitionRecords {
     let mut records = PartitionRecords::default();
