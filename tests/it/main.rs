@@ -6,6 +6,7 @@
 //! A test waits for what it wants to see, never for time to pass; [`DEADLINE`] is when it gives up.
 
 #![allow(
+    clippy::disallowed_macros,
     clippy::disallowed_methods,
     clippy::print_stderr,
     reason = "a client of the broker: it has threads, files, clocks and sockets of its own"

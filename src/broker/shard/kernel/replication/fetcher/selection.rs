@@ -102,15 +102,14 @@ pub(super) fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
         response_size_max: limits.response,
         wanted: Vec::with_capacity(partitions.len()),
         wait: replication.config.replica_fetch_wait_max,
-        waits_for_disk: !backlogged.is_empty(),
+        waits_for_disk: false,
         reservation: None,
         backlog_reservation: None,
     };
     let since = fetcher.backlogged_at.take().unwrap_or(now);
     if !backlogged.is_empty() {
         fetcher.backlogged_at.set(Some(since));
-        // A fast disk must not run out of work before the next round.
-        selection.wait_at_most(now.since(since) / 4);
+        selection.wait_for_disk(now.since(since));
     }
     let (mut copies, mut copy_limit, mut is_awaited) = (Vec::new(), None::<CopyLimit>, false);
     let mut backlogs = Vec::new();
@@ -124,9 +123,8 @@ pub(super) fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
         let size_max = match limit_of(core, replica) {
             _ if backlogged.contains(&replica.log().directory().as_os_str()) => None,
             _ if !followed.may_fetch(core) => {
-                selection.waits_for_disk = true;
                 // One that has just lost its lane needs a single flush, and producers wait for it.
-                selection.wait_at_most(now.since(followed.added_at.get()) / 4);
+                selection.wait_for_disk(now.since(followed.added_at.get()));
                 None
             }
             Some(Limit::Operator(rate)) => throttles.follower.allowance(now, rate),
@@ -167,6 +165,12 @@ pub(super) fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
 impl<'a> Selection<'a> {
     fn wait_at_most(&mut self, time: Duration) {
         self.wait = self.wait.min(time);
+    }
+
+    /// Keeps the wait short at first: a fast disk must not run out of work before the next round.
+    fn wait_for_disk(&mut self, waited: Duration) {
+        self.waits_for_disk = true;
+        self.wait_at_most(waited / 4);
     }
 
     fn add(&mut self, core: &Core, replica: &Replica, size_max: usize) {
