@@ -128,15 +128,17 @@ def check_acknowledged(report, numbers):
     return findings
 
 
-def spoilable(stored):
+def spoilable(stored, among=None):
     """Returns the positions of a record and of its producer's next one. The first is not the first
-    of its partition, so its loss leaves a gap even if it was never acknowledged."""
+    of its partition, so its loss leaves a gap even if it was never acknowledged. Its partition and
+    offset are in `among`, if that is given."""
     pairs, latest = [], {}
     for place, record in enumerate(stored):
         owner = record.value.split(b" ", 1)[0]
         before = latest.get(owner)
         if before and stored[before - 1].partition == record.partition:
-            if stored[before].value != record.value:
+            is_wanted = among is None or (record.partition, stored[before].offset) in among
+            if is_wanted and stored[before].value != record.value:
                 pairs.append((before, place))
         latest[owner] = place
     return pairs[len(pairs) // 2]
@@ -171,9 +173,11 @@ def watched(stored, partitions, may_repeat=False):
     return None
 
 
-def broken(stored, may_repeat=False):
+def broken(stored, may_repeat=False, reports=()):
     """What was read, spoilt in each way that the check must see: pairs of a name and a list."""
-    middle, other = spoilable(stored)
+    # If records may repeat, only an acknowledgement says where one belongs.
+    places = {(it["partition"], offset) for it in reports for _, offset in it["acknowledged"]}
+    middle, other = spoilable(stored, places if may_repeat else None)
     record = stored[middle]
     lost = stored[:middle] + stored[middle + 1 :]
     doubled = stored[: middle + 1] + [record] + stored[middle + 1 :]

@@ -25,3 +25,12 @@ class SpoilingTest(unittest.TestCase):
                 self.assertTrue(checker.check(reports, spoilt, value_of), (sizes, name))
             for name, spoilt in checker.watch_broken(stored):
                 self.assertTrue(checker.watched(spoilt, len(sizes)), (sizes, name))
+
+    def test_a_swap_is_noticed_among_repeated_records(self):
+        numbers = [*range(8), *range(2, 8)]
+        stored = [Stored(0, offset, value_of(0, it)) for offset, it in enumerate(numbers)]
+        acknowledged = [(0, 0), (1, 1), (6, 12), (7, 13)]
+        reports = [{"id": 0, "partition": 0, "acknowledged": acknowledged}]
+        self.assertEqual(checker.check(reports, stored, value_of, True), [])
+        for name, spoilt in checker.broken(stored, True, reports):
+            self.assertTrue(checker.check(reports, spoilt, value_of, True), name)
