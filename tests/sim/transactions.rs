@@ -89,3 +89,12 @@ fn a_seed_with_transactions_is_deterministic() {
     assert_eq!(hash(1), first);
     assert_ne!(hash(2), first);
 }
+
+/// The seed limits downloads to 128 KiB/s, so the final reads wait for up to a second at a time.
+#[test]
+#[ignore = "takes over a minute"]
+fn throttled_remote_records_are_read_after_the_faults() {
+    let mut options = ClusterOptions::new(258);
+    options.has_transactions = true;
+    assert_eq!(run_cluster_seed(&options).violation, None);
+}

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::protocol::messages::{DescribeTransactionsRequest, TransactionalId};
-use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset};
 use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
 use ringlog_runtime::io::Reactor;
 
@@ -20,10 +20,6 @@ use crate::sim::wire::text;
 /// Much longer than any transaction's timeout, and shorter than the drivers' own limits.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(40);
 
-/// Empty responses in a row after which a tiered partition counts as unreadable. Half of the
-/// fetches wait for 50 ms.
-const REMOTE_FETCHES_MAX: usize = 20;
-
 /// Why a condition does not hold yet.
 type Pending = Result<(), String>;
 
@@ -36,7 +32,7 @@ pub(in crate::sim) async fn inspect(reactor: Reactor, world: Rc<World>) {
     while !world.may_lose_state() {
         let inspected = match &mut worker {
             Some(worker) => worker.drain().await,
-            None => inspect_once(&mut link).await,
+            None => inspect_once(&mut link, deadline).await,
         };
         let Err(reason) = inspected else {
             if worker.is_some() || !world.plan.has_share_group() {
@@ -53,7 +49,7 @@ pub(in crate::sim) async fn inspect(reactor: Reactor, world: Rc<World>) {
     }
 }
 
-async fn inspect_once(link: &mut Link) -> Pending {
+async fn inspect_once(link: &mut Link, deadline: Monotonic) -> Pending {
     let world = Rc::clone(&link.world);
     for id in 0..ID_COUNT {
         let state = describe(link, id).await;
@@ -74,7 +70,7 @@ async fn inspect_once(link: &mut Link) -> Pending {
             world.count(Event::LossPermitted);
             continue;
         }
-        let inspected = inspect_partition(link, partition).await;
+        let inspected = inspect_partition(link, partition, deadline).await;
         inspected.unwrap_or_else(|| Err(format!("{partition:?} cannot be read")))?;
         world.count(Event::Settled);
     }
@@ -99,7 +95,11 @@ async fn describe(link: &mut Link, id: usize) -> Option<String> {
 }
 
 /// Returns `None` if a request fails.
-async fn inspect_partition(link: &mut Link, partition: Partition) -> Option<Pending> {
+async fn inspect_partition(
+    link: &mut Link,
+    partition: Partition,
+    deadline: Monotonic,
+) -> Option<Pending> {
     let end = list_offset(link, partition, Bound::HighWatermark).await?;
     let stable = list_offset(link, partition, Bound::LastStable).await?;
     let known_end = link.world.history.borrow().known_end(partition);
@@ -112,15 +112,20 @@ async fn inspect_partition(link: &mut Link, partition: Partition) -> Option<Pend
     if partition.0 != GROUP_METADATA_TOPIC {
         let mut position = list_offset(link, partition, Bound::LogStart).await?;
         while position < end {
-            position = read_some(link, partition, position).await?;
+            position = read_some(link, partition, position, deadline).await?;
         }
     }
     Some(Ok(()))
 }
 
 /// Returns the offset after some records. A fetch of remote ones is empty until they have arrived.
-async fn read_some(link: &mut Link, partition: Partition, position: Offset) -> Option<Offset> {
-    for _ in 0..REMOTE_FETCHES_MAX {
+async fn read_some(
+    link: &mut Link,
+    partition: Partition,
+    position: Offset,
+    deadline: Monotonic,
+) -> Option<Offset> {
+    while link.reactor.now() < deadline {
         let node = link.route(Target::Leader(partition)).await?;
         let next = read(link, node, partition, position).await?;
         if next > position {
