@@ -12,10 +12,14 @@ mod bench;
 mod documents;
 #[path = "tidy/floors.rs"]
 mod floors;
+#[path = "tidy/log_order.rs"]
+mod log_order;
 #[path = "tidy/map.rs"]
 mod map;
 #[path = "tidy/rules.rs"]
 mod rules;
+#[path = "tidy/server_order.rs"]
+mod server_order;
 #[path = "tidy/shard.rs"]
 mod shard;
 #[path = "tidy/snippets.rs"]
@@ -53,6 +57,8 @@ fn the_house_is_tidy() {
         sources.push(source);
     }
     findings.extend(rules::check_unsafe(&sources));
+    findings.extend(log_order::ORDER.check(&sources));
+    findings.extend(server_order::ORDER.check(&sources));
     findings.extend(shard::check(&sources));
     findings.extend(bench::check(&sources));
     findings.extend(map::check(&modules(&sources)));

@@ -1,5 +1,7 @@
 //! Floors: a module imports only from lower ones.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Finding;
 use super::map::LAYERS;
 use super::source::Source;
@@ -25,7 +27,7 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
     let Some(own_floor) = floor(own) else {
         return Vec::new();
     };
-    let mut findings = ordered_folders(source);
+    let mut findings = Vec::new();
     for path in source.paths() {
         let Some(other) = top_module(&source.path, &path.segments) else {
             continue;
@@ -49,65 +51,125 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
     findings
 }
 
-/// Folders that form no cycle: each uses only the earlier ones of its parent.
-const ORDERS: [(&str, &[&str]); 2] = [
-    (
-        "src/broker/server/",
-        &[
-            "frame_buffer",
-            "audit",
-            "telemetry",
-            "quotas",
-            "moves",
-            "handlers",
-        ],
-    ),
-    (
-        "src/storage/log/",
-        &[
-            "schedule",
-            "index",
-            "replay",
-            "aborts",
-            "read",
-            "zero_copy",
-            "recovery",
-            "journal",
-            "write",
-            "space",
-            "retention",
-            "replica",
-            "cleaner",
-            "detach",
-            "tests",
-        ],
-    ),
-];
+/// A module whose files and folders form no cycle: each imports only earlier ones.
+pub(super) struct Order {
+    pub(super) folder: &'static str,
+    /// The file that holds the list.
+    pub(super) listed_in: &'static str,
+    /// Every file, without `.rs`, and every folder. `x.rs` and `x/` are one entry.
+    pub(super) entries: &'static [&'static str],
+    pub(super) exempts_tests: bool,
+}
 
-fn ordered_folders(source: &Source) -> Vec<Finding> {
-    let Some((parent, order)) = ORDERS.iter().find(|it| source.path.starts_with(it.0)) else {
-        return Vec::new();
-    };
-    let rank = |name: &str| order.iter().position(|it| *it == name);
-    let Some((own, _)) = source.path[parent.len()..].split_once('/') else {
-        return Vec::new();
-    };
-    let is_above = |other: &str| rank(other) > rank(own);
-    let mut findings = Vec::new();
-    for path in source.paths() {
-        if let ["crate", module, other, ..] = path.segments[..]
-            && parent.ends_with(&format!("/{module}/"))
-            && is_above(other)
-            && !(parent.ends_with("/log/") && source.is_test(path.position))
-        {
-            findings.push(Finding {
-                path: source.path.clone(),
-                line: source.line(path.position),
-                text: format!("`{own}` must follow `{other}` in tests/tidy/floors.rs to use it"),
-            });
+impl Order {
+    /// Finds the entries that are unranked or stale, and the imports of later entries.
+    pub(super) fn check(&self, sources: &[Source]) -> Vec<Finding> {
+        let exports = self.exports(sources);
+        let mut findings = Vec::new();
+        let mut found = BTreeSet::new();
+        for source in sources {
+            let Some(own) = self.entry(&source.path) else {
+                continue;
+            };
+            let is_new = found.insert(own);
+            if self.rank(own).is_some() {
+                findings.extend(self.later_imports(source, own, &exports));
+            } else if is_new {
+                findings.push(Finding {
+                    path: source.path.clone(),
+                    line: 1,
+                    text: format!("`{own}` has no rank; add it to {}", self.listed_in),
+                });
+            }
         }
+        for entry in self.entries {
+            if !found.remove(entry) {
+                findings.push(Finding {
+                    path: self.listed_in.to_owned(),
+                    line: 1,
+                    text: format!("`{entry}` is listed twice, or is gone; remove it"),
+                });
+            }
+        }
+        findings
     }
-    findings
+
+    fn rank(&self, entry: &str) -> Option<usize> {
+        self.entries.iter().position(|it| *it == entry)
+    }
+
+    /// Returns the entry that a file belongs to.
+    fn entry<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let entry = path.strip_prefix(self.folder)?.split(['/', '.']).next()?;
+        (entry != "mod").then_some(entry)
+    }
+
+    /// Returns the entry of each name that the folder's `mod.rs` imports.
+    fn exports<'a>(&self, sources: &'a [Source]) -> BTreeMap<&'a str, &'a str> {
+        let root = format!("{}mod.rs", self.folder);
+        let mut exports = BTreeMap::new();
+        for source in sources.iter().filter(|it| it.path == root) {
+            for path in source.paths() {
+                let segments = path.segments.strip_prefix(&["self"]);
+                let [entry, .., name] = *segments.unwrap_or(&path.segments) else {
+                    continue;
+                };
+                let mut words = source.code[path.position + name.len()..]
+                    .split(|c: char| c.is_whitespace() || ",;}".contains(c))
+                    .filter(|word| !word.is_empty());
+                let alias = words.next().filter(|it| *it == "as").and(words.next());
+                exports.insert(alias.unwrap_or(name), entry);
+            }
+        }
+        exports
+    }
+
+    /// Returns the name in the folder's module that a path leads to.
+    fn imported<'a>(&self, file: &str, segments: &[&'a str]) -> Option<&'a str> {
+        if let ["crate", module, name, ..] = *segments {
+            return (self.folder.ends_with(&format!("/{module}/"))).then_some(name);
+        }
+        let supers = segments.iter().take_while(|it| **it == "super").count();
+        let parts = file[self.folder.len()..].split('/');
+        let depth = parts.filter(|part| *part != "mod.rs").count();
+        // An inline module adds a level, so there may be more of `super` than the file's depth.
+        segments.get(supers).copied().filter(|_| supers >= depth)
+    }
+
+    fn later_imports(
+        &self,
+        source: &Source,
+        own: &str,
+        exports: &BTreeMap<&str, &str>,
+    ) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        let mut reported = BTreeSet::new();
+        for path in source.paths() {
+            let Some(name) = self.imported(&source.path, &path.segments) else {
+                continue;
+            };
+            let is_test = source.is_test(path.position);
+            let other = exports.get(name).copied().unwrap_or(name);
+            let text = if name == "*" && !is_test {
+                "import by name, so that the order can be checked".to_owned()
+            } else if self.rank(other) > self.rank(own) && !(self.exempts_tests && is_test) {
+                format!(
+                    "`{own}` must follow `{other}` in {} to use it",
+                    self.listed_in
+                )
+            } else {
+                continue;
+            };
+            if reported.insert(other) {
+                findings.push(Finding {
+                    path: source.path.clone(),
+                    line: source.line(path.position),
+                    text,
+                });
+            }
+        }
+        findings
+    }
 }
 
 /// The crate's top module that a path leads to, through `crate` or enough of `super`.

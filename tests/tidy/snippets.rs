@@ -339,40 +339,74 @@ fn log_targets_do_not_name_crates() {
     green("bench/src/a.rs", text);
 }
 
-#[test]
-fn the_servers_folders_form_no_cycle() {
-    let text = "//! x\nuse crate::server::{handlers, quotas};\n";
-    red(
-        "src/broker/server/quotas/a.rs",
-        text,
-        2,
-        "must follow `handlers`",
-    );
-    green("src/broker/server/handlers/a.rs", text);
+/// Checks `file` in a module with the entries `low` and `high`, each of which exports a name.
+fn order_findings(exempts_tests: bool, file: &str, text: &str) -> Vec<String> {
+    let order = floors::Order {
+        folder: "src/storage/log/",
+        listed_in: "order.rs",
+        entries: &["low", "high"],
+        exempts_tests,
+    };
+    let exports = "pub use high::{a::High, B as Renamed};\npub use low::Low;\n";
+    let sources = [
+        Source::new("src/storage/log/mod.rs", exports),
+        Source::new("src/storage/log/low.rs", ""),
+        Source::new(&format!("src/storage/log/{file}"), text),
+        Source::new("src/storage/log/high/mod.rs", ""),
+    ];
+    let findings = order.check(&sources).into_iter();
+    findings.map(|it| it.text).collect()
 }
 
 #[test]
-fn reads_and_indexes_are_below_the_folders_that_use_them() {
-    let text = "//! x\nuse crate::log::recovery::cut;\n";
-    red("src/storage/log/index/a.rs", text, 2, "follow `recovery`");
-    red(
-        "src/storage/log/zero_copy/a.rs",
-        text,
-        2,
-        "follow `recovery`",
-    );
-    let text = "//! x\nuse crate::log::zero_copy::CachedFiles;\n";
-    red("src/storage/log/read/a.rs", text, 2, "follow `zero_copy`");
-    green("src/storage/log/retention/a.rs", text);
-}
-
-#[test]
-fn the_write_path_forms_no_cycle() {
-    let text = "//! x\nuse crate::log::write::writer;\n";
-    red("src/storage/log/journal/a.rs", text, 2, "follow `write`");
-    for folder in ["schedule", "recovery", "unranked"] {
-        let path = format!("src/storage/log/{folder}/a.rs");
-        red(&path, text, 2, "follow `write`");
+fn an_entry_imports_only_earlier_ones() {
+    let red_imports = [
+        ("low.rs", "use crate::log::high::A;"),
+        ("low.rs", "use crate::log::{Low, High};"),
+        ("low.rs", "use super::Renamed;"),
+        ("low.rs", "fn f() { super::high::f(); }"),
+        (
+            "low.rs",
+            "#[cfg(test)]\nmod tests { use super::super::High; }",
+        ),
+        ("low/mod.rs", "use super::High;"),
+        ("low/a.rs", "use super::super::high;"),
+    ];
+    for (file, text) in red_imports {
+        let expected = ["`low` must follow `high` in order.rs to use it"];
+        assert_eq!(order_findings(false, file, text), expected, "{text}");
     }
-    green("src/storage/log/retention/a.rs", text);
+    let green_imports = [
+        ("high/a.rs", "use crate::log::{High, Low, low::A};"),
+        ("low/a.rs", "use super::high;"),
+        ("low.rs", "use crate::remote::high;"),
+        ("low/tests.rs", "use crate::log::High;"),
+    ];
+    for (file, text) in green_imports {
+        assert_eq!(order_findings(true, file, text), [""; 0], "{text}");
+    }
+    let expected = ["import by name, so that the order can be checked"];
+    assert_eq!(order_findings(true, "low.rs", "use super::*;"), expected);
+}
+
+#[test]
+fn an_order_lists_exactly_the_entries_of_its_module() {
+    for file in ["new.rs", "new/a.rs"] {
+        let expected = ["`new` has no rank; add it to order.rs"];
+        assert_eq!(order_findings(true, file, ""), expected);
+    }
+    let order = floors::Order {
+        folder: "src/storage/log/",
+        listed_in: "order.rs",
+        entries: &["twice", "gone", "twice"],
+        exempts_tests: true,
+    };
+    let found = order.check(&[Source::new("src/storage/log/twice.rs", "")]);
+    assert_eq!(found.len(), 2, "{found:?}");
+    assert!(
+        found[0]
+            .text
+            .starts_with("`gone` is listed twice, or is gone")
+    );
+    assert!(found[1].text.starts_with("`twice` is listed twice"));
 }
