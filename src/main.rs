@@ -1,4 +1,4 @@
-//! The `ringlog` binary: see [`ringlog::cli`].
+//! The `ringlog` program.
 
 use std::process::ExitCode;
 
@@ -13,8 +13,8 @@ static ALLOCATOR_OPTIONS: &[u8; 28] = b"oversize_threshold:33554432\0";
 
 fn main() -> ExitCode {
     // SAFETY: no thread has been started.
-    unsafe { ringlog::cli::export_krb5_config() };
-    ringlog::cli::main()
+    unsafe { ringlog_launcher::cli::export_krb5_config() };
+    ringlog_commands::cli::main()
 }
 
 #[cfg(test)]

@@ -30,5 +30,8 @@ fn check(path: &str, expected: &str) {
 
 #[test]
 fn the_configuration_is_documented() {
-    check("docs/configuration.md", &ringlog::config::document());
+    check(
+        "docs/configuration.md",
+        &ringlog_settings::config::document(),
+    );
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use ringlog::protocol::{APIS, ApiSpec, FEATURES, OrderingClass};
+use ringlog_base::protocol::{APIS, ApiSpec, FEATURES, OrderingClass};
 
 const DOCUMENT: &str = "docs/protocol.md";
 

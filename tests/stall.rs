@@ -1,6 +1,6 @@
 //! The stall soak: two reactors exchange messages while other threads fight them for the cores. An
 //! executor that parks with work in its queue, or loses a wake-up, stops here for good; a blip of
-//! some milliseconds is no failure. See the notes in `ringlog::io::uring`.
+//! some milliseconds is no failure. See the notes in `io::uring`.
 
 #![allow(
     clippy::disallowed_methods,
@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringlog::io::{Mesh, MeshBuilder, Reactor, ReactorOptions, uring};
-use ringlog::types::ShardId;
+use ringlog_base::types::ShardId;
+use ringlog_runtime::io::{Mesh, MeshBuilder, Reactor, ReactorOptions, uring};
 
 /// How long each variant runs.
 const SOAK: Duration = Duration::from_secs(3);

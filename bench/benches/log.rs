@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use ringlog::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE};
-use ringlog::io::{Reactor, ReactorOptions, uring};
-use ringlog::log::{
+use ringlog_base::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE};
+use ringlog_base::types::{Offset, TopicId, TopicPartition};
+use ringlog_runtime::io::{Reactor, ReactorOptions, uring};
+use ringlog_storage::log::{
     AppendPlan, BatchToAppend, DirectoryOptions, Log, LogConfig, LogDirectory, OpenLog,
     ReadRequest, TailBudget,
 };
-use ringlog::types::{Offset, TopicId, TopicPartition};
 
 const BATCH_SIZE: usize = 16 << 10;
 

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use ringlog::io::{Mesh, MeshBuilder, Reactor, ReactorOptions, uring};
-use ringlog::types::ShardId;
+use ringlog_base::types::ShardId;
+use ringlog_runtime::io::{Mesh, MeshBuilder, Reactor, ReactorOptions, uring};
 
 /// The message that ends a measurement.
 const LAST: u64 = u64::MAX;

@@ -2,13 +2,13 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use ringlog::protocol::messages::MetadataRequest;
-use ringlog::protocol::messages::metadata_request::MetadataRequestTopic;
-use ringlog::protocol::{
+use ringlog_base::protocol::messages::MetadataRequest;
+use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_base::protocol::{
     ApiKey, Incoming, ProduceRequestParts, ProduceTopicParts, ProducedPartition, StrBytes,
     check_request, encode_request, parse_request,
 };
-use ringlog::types::TopicId;
+use ringlog_base::types::TopicId;
 
 /// The body of a whole frame.
 fn body_of(frame: Bytes) -> Bytes {

@@ -5,9 +5,9 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use ringlog::config::BrokerConfig;
-use ringlog::io::StopSignal;
-use ringlog::server::Broker;
+use ringlog_broker::server::Broker;
+use ringlog_runtime::io::StopSignal;
+use ringlog_settings::config::BrokerConfig;
 use serde_json::Value;
 
 fn start(directory: &Path) -> Broker {

@@ -9,16 +9,16 @@ use std::process::{Command, Output};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use ringlog::config::BrokerConfig;
-use ringlog::io::StopSignal;
-use ringlog::protocol::messages::{
+use ringlog_base::protocol::messages::{
     DeleteTopicsRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
 };
-use ringlog::protocol::{
+use ringlog_base::protocol::{
     ApiKey, Incoming, RequestHeader, decode_response, encode_response, parse_request,
 };
-use ringlog::server::Broker;
-use ringlog::types::ErrorCode;
+use ringlog_base::types::ErrorCode;
+use ringlog_broker::server::Broker;
+use ringlog_runtime::io::StopSignal;
+use ringlog_settings::config::BrokerConfig;
 use serde_json::Value;
 use tempfile::TempDir;
 

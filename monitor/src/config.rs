@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use ringlog::cli::escape_control;
-use ringlog::client::{BrokerAddress, ClientOptions};
+use ringlog_client::client::{BrokerAddress, ClientOptions};
+use ringlog_launcher::cli::escape_control;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use url::Url;

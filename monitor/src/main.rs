@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail, ensure};
 use clap::Parser;
-use ringlog::cli::systemd::{self, WithPriority};
-use ringlog::cli::{LocalCluster, escape_control, parse_arguments};
+use ringlog_launcher::cli::systemd::{self, WithPriority};
+use ringlog_launcher::cli::{LocalCluster, escape_control, parse_arguments};
 use ringlog_monitor::cluster::bootstrap_servers_in;
 use ringlog_monitor::{ClusterConfig, Config, Demo, Monitor, SchemaRegistryConfig};
 use tokio::signal::unix::{SignalKind, signal};
@@ -148,13 +148,13 @@ impl Arguments {
 
 fn main() -> ExitCode {
     // SAFETY: no thread has been started.
-    unsafe { ringlog::cli::export_krb5_config() };
+    unsafe { ringlog_launcher::cli::export_krb5_config() };
     // The demo runs this program as its brokers, so that `ringlog` need not be installed.
     if std::env::args_os().next() == Some(LocalCluster::PROGRAM_NAME.into()) {
-        return ringlog::cli::main();
+        return ringlog_commands::cli::main();
     }
     let arguments = parse_arguments::<Arguments>();
-    ringlog::cli::enter_image_volume();
+    ringlog_launcher::cli::image::enter_image_volume();
     let filter = EnvFilter::try_from_env("RINGLOG_LOG");
     tracing_subscriber::fmt()
         .with_env_filter(filter.unwrap_or_else(|_| "warn,sqlx=error,ringlog_monitor=info".into()))

@@ -5,8 +5,6 @@
 
 #![forbid(unsafe_code)]
 
-pub use ringlog_base::for_request_type;
-
 /// Record batch v2: parsing, validation, iteration, building and compression.
 ///
 /// See the [overview](ringlog_base::batch).
@@ -49,87 +47,21 @@ pub mod client {
     };
 }
 
-/// Configuration keys, properties files and validation.
-///
-/// See the [overview](ringlog_settings::config).
+/// Loads and validates a broker's configuration.
 pub mod config {
     pub use ringlog_settings::config::{
-        AckClass, BrokerConfig, BrokerLevel, CleanupPolicy, ConfigError, ConfigErrors,
-        ConfigSource, Described, DescribedSynonym, DynamicBrokerConfig, FetchPath, HostPort,
-        InvalidBrokerConfig, InvalidTopicConfig, Key, Kind, Listener, MemoryBudget,
-        MetricsListener, Overrides, Place, Scope, Secret, Setting, Settings, Source,
-        StoredCompression, Support, Synonym, TimestampType, TopicConfig, TopicDescription,
-        VALUE_SIZE_MAX, Valid, Value, decode_properties, document, kafka_names, properties, table,
+        AckClass, BrokerConfig, CleanupPolicy, ConfigError, ConfigErrors, FetchPath, HostPort, Key,
+        Kind, Listener, MemoryBudget, MetricsListener, Place, Scope, Secret, Setting, Settings,
+        Source, StoredCompression, Support, TimestampType, TopicConfig, Valid, Value,
     };
 }
 
-/// Real and simulated disk, network, shard messaging, clocks and tasks.
-///
-/// See the [overview](ringlog_runtime::io).
+/// The reactor on which a client runs, and the signal that stops a broker.
 pub mod io {
+    pub use ringlog_runtime::io::uring::ShardError;
     pub use ringlog_runtime::io::{
-        Accepted, Acquire, BufferFiller, Closer, Descriptors, DeviceFlush, DirEntry, Disk,
-        DiskFacts, DiskSpace, File, FileLock, FileSystem, IoClass, Listener, Mailbox, Mesh,
-        MeshBuilder, Notified, Notify, OneshotReceiver, OneshotSender, OpenOptions, Permit,
-        Reactor, ReactorLoad, ReactorOptions, Reader, Semaphore, SentBytes, Shards, SocketBuffers,
-        StartError, StopSignal, Stream, Task, WRITE_UNIT, WriteBuffer, WriteCache, Writer,
-        available_cpus, oneshot, preflight, preflight_client, preflight_threads, start,
+        Reactor, ReactorOptions, Shards, StartError, StopSignal, Task, start,
     };
-
-    /// See the [overview](ringlog_runtime::io::sim).
-    pub mod sim {
-        pub use ringlog_runtime::io::sim::{
-            DiskFault, FaultCounts, FaultPlan, Handle, MachineId, PACKET_DELAY_MAX, ProcessId,
-            Random, SLOW_DISK_FACTOR, STUCK_DISK_DURATION_MAX, SimCloser, SimFile, SimFileLock,
-            SimListener, SimMesh, SimMeshBuilder, SimOptions, SimReader, SimSocket, SimStream,
-            SimWriter, Simulation,
-        };
-    }
-
-    /// See the [overview](ringlog_runtime::io::uring).
-    pub mod uring {
-        pub use ringlog_runtime::io::uring::{
-            DmaMemory, Handle, PreflightError, ShardError, Shards, StartError, UringCloser,
-            UringFile, UringFileLock, UringListener, UringMesh, UringMeshBuilder, UringReader,
-            UringSocket, UringStream, UringWriter, available_cpus, preflight, preflight_client,
-            preflight_threads, start,
-        };
-    }
-}
-
-/// API table, field layouts, length checks and framing.
-///
-/// See the [overview](ringlog_base::protocol).
-pub mod protocol {
-    pub use ringlog_base::protocol::{
-        API_TABLE, APIS, Api, ApiKey, ApiRow, ApiSpec, BalanceView, BrokerLoadView,
-        CLUSTER_OPERATIONS, CheckedBody, DECODED_SIZE_FLOOR, DECODED_SIZE_RATIO_MAX, EncodeError,
-        FEATURES, FRAME_PREFIX_SIZE, Fault, Feature, FetchResponseParts, FetchTopicParts,
-        FetchedPartition, FrameError, FramePiece, Header, Incoming, MalformedFrame,
-        MirrorPartitionView, MirrorSpec, MirrorView, MoveView, OPERATIONS_NOT_ASKED, OnDisconnect,
-        OrderingClass, Parsed, ProduceRequestParts, ProduceTopicParts, ProducedPartition,
-        REQUEST_HEADER_SIZE_MIN, RemoteLog, RequestHeader, StrBytes, TOPIC_OPERATIONS, Unencodable,
-        api_versions_response, check_request, check_response, coordinator_partition,
-        decode_request, decode_response, decoded_size_limit, describe_configs_response,
-        encode_described_configs, encode_request, encode_request_frame, encode_response, from_uuid,
-        hostile, is_client_software_valid, java_hash, layout, messages, parse_request,
-        request_frame_size, response_correlation_id, response_frame_size, to_uuid,
-        unknown_version_reply,
-    };
-}
-
-/// TLS settings, SASL mechanisms and the ACL authorizer.
-///
-/// See the [overview](ringlog_settings::security).
-pub mod security {
-    pub use ringlog_settings::security::SecurityError;
-    #[doc(hidden)]
-    pub use ringlog_settings::security::fuzzing;
-
-    /// See the [overview](ringlog_settings::security::tls).
-    pub mod tls {
-        pub use ringlog_settings::security::tls::{ServerTls, client_config, generate};
-    }
 }
 
 /// Offsets, epochs, IDs, error codes and time.

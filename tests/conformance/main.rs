@@ -1,4 +1,4 @@
-//! The conformance suite of `io`. Its cases use only the public API of `ringlog::io`, and a driver
+//! The conformance suite of `io`. Its cases use only what both backends offer, and a driver
 //! for each I/O backend runs all of them unchanged.
 
 mod cases;

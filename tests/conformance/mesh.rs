@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use ringlog::io::{Mesh, Reactor};
-use ringlog::types::ShardId;
+use ringlog_base::types::ShardId;
+use ringlog_runtime::io::{Mesh, Reactor};
 
 use crate::cases::{Case, Context, case};
 

@@ -5,9 +5,9 @@
 
 use std::fmt::Debug;
 
-use ringlog::log::BrokenRule;
-use ringlog::shard::{Broken, BrokenPromise};
-use ringlog::sim::{Fault, Invariant, SeedOptions, run_seed};
+use ringlog_broker::shard::{Broken, BrokenPromise};
+use ringlog_simulator::sim::{Fault, Invariant, SeedOptions, run_seed};
+use ringlog_storage::log::BrokenRule;
 
 /// Seeds within which a broken promise must be noticed, and operations of each.
 const SEEDS_MAX: u64 = 1_000;

@@ -1,14 +1,14 @@
-//! The whole broker under the simulator: `ringlog::sim` runs the same for `ringlog sim --seed N`.
+//! The whole broker under the simulator: `ringlog sim --seed N` runs the same.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ringlog::config::BrokerConfig;
-use ringlog::io::StopSignal;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::server::{BrokerPlan, run_shard};
-use ringlog::sim::{Outcome, SeedOptions, run_seed};
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_runtime::io::StopSignal;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_settings::config::BrokerConfig;
+use ringlog_simulator::sim::{Outcome, SeedOptions, run_seed};
 
 use crate::{from_env, run_sample};
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
-use ringlog::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
 use ringlog::client::{Admin, Client, ClientOptions, ConfigEdit, ConfigTarget, NewTopic};
-use ringlog::io::Reactor;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::protocol::to_uuid;
-use ringlog::types::TopicId;
+use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
+use ringlog_base::protocol::to_uuid;
+use ringlog_base::types::TopicId;
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
 use crate::frames::{Frames, start_broker};
 

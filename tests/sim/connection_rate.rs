@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::ApiVersionsRequest;
-use ringlog::io::Reactor;
+use ringlog_runtime::io::Reactor;
 
 use crate::frames::{Frames, scrape, simulate};
 

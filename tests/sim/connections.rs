@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest};
-use ringlog::io::Reactor;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::types::{ErrorCode, Monotonic};
+use ringlog_base::types::{ErrorCode, Monotonic};
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
 use crate::frames::{Frames, start_broker};
 use crate::stages::{Client, FETCH_VERSION};

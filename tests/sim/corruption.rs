@@ -5,8 +5,8 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::log::{BrokenRule, DamageReport, DirectoryOptions, Landmarks, LogError};
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_storage::log::{BrokenRule, DamageReport, DirectoryOptions, Landmarks, LogError};
 
 use crate::one_log::{append, directory_options, open};
 

@@ -6,13 +6,13 @@ use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
-use ringlog::io::Reactor;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::log::{
+use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
+use ringlog_base::metrics::Counter;
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_storage::log::{
     AppendPlan, BrokenRule, DirectoryOptions, Log, LogConfig, LogError, ReadRequest, VerifyPace,
 };
-use ringlog::metrics::Counter;
 
 use crate::one_log::{append_bytes, directory_options, open_with};
 

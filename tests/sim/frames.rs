@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::protocol::Request;
-use ringlog::config::BrokerConfig;
-use ringlog::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
-use ringlog::io::{Closer, Reactor, Reader, StopSignal, Writer};
-use ringlog::protocol::{
+use ringlog_base::protocol::{
     FRAME_PREFIX_SIZE, decode_response, encode_request, response_correlation_id,
     response_frame_size,
 };
-use ringlog::server::{BrokerPlan, run_shard};
-use ringlog::shard::ShardError;
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_broker::shard::ShardError;
+use ringlog_runtime::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
+use ringlog_runtime::io::{Closer, Reactor, Reader, StopSignal, Writer};
+use ringlog_settings::config::BrokerConfig;
 
 use crate::exposition::Exposition;
 

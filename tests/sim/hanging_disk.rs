@@ -10,11 +10,11 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, InitProducerIdRequest, ListOffsetsRequest, ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use ringlog::batch::Producer;
 use ringlog::client::{Admin, ClientOptions, ConfigEdit, ConfigTarget};
-use ringlog::io::Reactor;
-use ringlog::io::sim::{MachineId, Simulation};
-use ringlog::types::ErrorCode;
+use ringlog_base::batch::Producer;
+use ringlog_base::types::ErrorCode;
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, Simulation};
 
 use crate::directories::{TWO, delete_before, partitions_in, world};
 use crate::frames::{Frames, scrape, start_broker};

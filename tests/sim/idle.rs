@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::types::ErrorCode;
+use ringlog_base::types::ErrorCode;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
 use crate::frames::{launch, scrape, start_broker};
 use crate::stages::{Client, PRODUCE_VERSION};

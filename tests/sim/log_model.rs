@@ -9,9 +9,9 @@ mod regular;
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringlog::io::sim::{FaultPlan, MachineId, ProcessId, Random, SimOptions, Simulation};
-use ringlog::log::{BrokenRule, Landmark, LogDirectory, LogError};
-use ringlog::sim::Tally;
+use ringlog_runtime::io::sim::{FaultPlan, MachineId, ProcessId, Random, SimOptions, Simulation};
+use ringlog_simulator::sim::Tally;
+use ringlog_storage::log::{BrokenRule, Landmark, LogDirectory, LogError};
 use ringlog_storage::log::{Journals, SpaceBudget};
 
 use crate::{from_env, run_sample, seeds};

@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE};
-use ringlog::io::Reactor;
-use ringlog::log::{
+use ringlog_base::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE};
+use ringlog_base::types::{TopicId, TopicPartition};
+use ringlog_runtime::io::Reactor;
+use ringlog_storage::log::{
     BatchToAppend, DirectoryOptions, Log, LogConfig, LogDirectory, LogError, OpenLog, TailBudget,
 };
-use ringlog::types::{TopicId, TopicPartition};
 
 const DIRECTORY: &str = "/data";
 const VALUE_SIZE: usize = 1_000;

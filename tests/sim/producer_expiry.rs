@@ -9,11 +9,11 @@ use kafka_protocol::messages::{
     DescribeProducersRequest, InitProducerIdRequest, ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use ringlog::batch::{BatchBuilder, BatchOptions, Producer};
 use ringlog::client::{Admin, Client, ClientOptions, ConfigEdit, ConfigTarget, NewTopic};
-use ringlog::io::Reactor;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::types::{ErrorCode, Timestamp};
+use ringlog_base::batch::{BatchBuilder, BatchOptions, Producer};
+use ringlog_base::types::{ErrorCode, Timestamp};
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
 use crate::frames::{Frames, scrape, simulate, start_broker};
 

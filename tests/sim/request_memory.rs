@@ -13,10 +13,10 @@ use kafka_protocol::messages::{
     MetadataRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use ringlog::io::Reactor;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::protocol::FRAME_PREFIX_SIZE;
-use ringlog::types::ErrorCode;
+use ringlog_base::protocol::FRAME_PREFIX_SIZE;
+use ringlog_base::types::ErrorCode;
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
 use crate::frames::{Frames, scrape, start_broker};
 use crate::stages::{Client, FETCH_VERSION, PRODUCE_VERSION};

@@ -3,8 +3,8 @@
 
 use std::panic::catch_unwind;
 
-use ringlog::io::sim::FaultPlan;
-use ringlog::log::BrokenRule;
+use ringlog_runtime::io::sim::FaultPlan;
+use ringlog_storage::log::BrokenRule;
 
 use crate::break_flags::chosen;
 use crate::log_model::{Emphasis, Ending, run_seed_with};

@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::ProduceRequest;
-use ringlog::batch::Producer;
-use ringlog::io::Reactor;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::types::ErrorCode;
+use ringlog_base::batch::Producer;
+use ringlog_base::types::ErrorCode;
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
 use crate::frames::{scrape, start_broker};
 use crate::stages::{Client, PRODUCE_VERSION};

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ringlog::io::StopSignal;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::types::ErrorCode;
+use ringlog_base::types::ErrorCode;
+use ringlog_runtime::io::StopSignal;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
 use crate::frames::{start_broker, try_start_broker};
 use crate::stages::Client;

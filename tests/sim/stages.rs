@@ -12,12 +12,12 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, FetchRequest, MetadataRequest, ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use ringlog::batch::{BatchBuilder, BatchOptions, NO_TIMESTAMP, Producer};
-use ringlog::io::Reactor;
-use ringlog::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
-use ringlog::metadata::owner_shard;
-use ringlog::protocol::{from_uuid, to_uuid};
-use ringlog::types::{ErrorCode, ShardId, TopicId};
+use ringlog_base::batch::{BatchBuilder, BatchOptions, NO_TIMESTAMP, Producer};
+use ringlog_base::protocol::{from_uuid, to_uuid};
+use ringlog_base::types::{ErrorCode, ShardId, TopicId};
+use ringlog_machines::metadata::owner_shard;
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
 
 use crate::frames::{Frames, scrape, start_broker};
 

@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{ListOffsetsRequest, MetadataRequest};
-use ringlog::config::BrokerConfig;
-use ringlog::io::StopSignal;
-use ringlog::io::sim::{DiskFault, MachineId, ProcessId, SimOptions, Simulation};
-use ringlog::server::{BrokerPlan, run_shard};
-use ringlog::shard::ShardError;
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_broker::shard::ShardError;
+use ringlog_runtime::io::StopSignal;
+use ringlog_runtime::io::sim::{DiskFault, MachineId, ProcessId, SimOptions, Simulation};
+use ringlog_settings::config::BrokerConfig;
 
 use crate::frames::{Frames, start_broker};
 

@@ -1,6 +1,6 @@
 //! A sample of the seeds with transactions. `tests/long/sim` runs more.
 
-use ringlog::sim::{
+use ringlog_simulator::sim::{
     ClusterOptions, Outcome, SeedOptions, Tally, run_cluster_seed, run_transaction_seed,
 };
 

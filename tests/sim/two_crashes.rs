@@ -8,10 +8,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog::io::Reactor;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::log::{AppendPlan, BrokenRule, DirectoryOptions, Log, LogConfig, LogDirectory};
-use ringlog::types::Offset;
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_storage::log::{
+    AppendPlan, BrokenRule, DirectoryOptions, Log, LogConfig, LogDirectory,
+};
 
 use crate::one_log::{append, directory_options, open_with};
 

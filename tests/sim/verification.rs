@@ -9,11 +9,11 @@ use kafka_protocol::messages::alter_replica_log_dirs_request::{
 };
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DeleteTopicsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use ringlog::config::BrokerConfig;
-use ringlog::io::StopSignal;
-use ringlog::io::sim::{DiskFault, MachineId, ProcessId, Simulation};
-use ringlog::server::{BrokerPlan, run_shard};
+use ringlog_broker::server::{BrokerPlan, run_shard};
 use ringlog_broker::shard::RandomMoves;
+use ringlog_runtime::io::StopSignal;
+use ringlog_runtime::io::sim::{DiskFault, MachineId, ProcessId, Simulation};
+use ringlog_settings::config::BrokerConfig;
 
 use crate::directories::{TWO, partitions_in, world};
 use crate::frames::{Frames, scrape};

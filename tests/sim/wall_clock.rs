@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ringlog::batch::Decompressor;
 use ringlog::client::{
     Admin, Client, ClientOptions, FetchOptions, Fetcher, NewTopic, OffsetSpec, Producer,
     ProducerOptions, ProducerRecord, StartOffset, TopicProducer,
 };
-use ringlog::io::Reactor;
-use ringlog::io::sim::MachineId;
-use ringlog::protocol::to_uuid;
-use ringlog::types::{Offset, Timestamp, TopicId};
+use ringlog_base::batch::Decompressor;
+use ringlog_base::protocol::to_uuid;
+use ringlog_base::types::{Offset, Timestamp, TopicId};
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::MachineId;
 
 use crate::frames::{Frames, simulate};
 

@@ -54,7 +54,7 @@ pub(crate) fn run(args: &AgentArgs) -> Result<()> {
         properties: args.properties.load(&[])?,
         permit: Mutex::new(()),
     });
-    ringlog_client::io::preflight_client()?;
+    ringlog_runtime::io::preflight_client()?;
     let address = with_port(&args.listen);
     let listener =
         TcpListener::bind(&address).with_context(|| format!("cannot listen on {address}"))?;
@@ -83,7 +83,7 @@ impl Agent {
         let mut link = Link::to_driver(stream, &self.secret)?;
         let permit = self.acquire();
         link.send(&Hello {
-            cpu_count: ringlog_client::io::available_cpus().len(),
+            cpu_count: ringlog_runtime::io::available_cpus().len(),
             is_busy: permit.is_none(),
             load_revision: LOAD_REVISION,
         })?;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ringlog_client::batch::Decompressor;
+use ringlog_base::batch::Decompressor;
+use ringlog_base::protocol::ApiKey;
 use ringlog_client::client::{
     Client, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher, OffsetReset,
     StartOffset,
 };
-use ringlog_client::io::Reactor;
-use ringlog_client::protocol::ApiKey;
+use ringlog_runtime::io::Reactor;
 
 use crate::base::interrupt::Interrupt;
 use crate::clients::{self, Part, bounds, failed};

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use ringlog_client::batch::Decompressor;
+use ringlog_base::batch::Decompressor;
+use ringlog_base::protocol::ApiKey;
 use ringlog_client::client::{
     Acks, ClientProperties, ClientRole, FetchOptions, Fetcher, ProducerOptions, ProducerRecord,
     StartOffset,
 };
-use ringlog_client::io::Reactor;
-use ringlog_client::protocol::ApiKey;
+use ringlog_runtime::io::Reactor;
 
 use crate::base::interrupt::Interrupt;
 use crate::base::progress::Phase;

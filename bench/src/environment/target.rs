@@ -8,9 +8,9 @@ use anyhow::{Context, Result, ensure};
 use ringlog_base::metrics::Snapshot;
 use ringlog_broker::server::Broker;
 use ringlog_client::client::ClientProperties;
-use ringlog_client::config::{self, BrokerConfig};
-use ringlog_client::io::{StopSignal, available_cpus};
 use ringlog_launcher::cli::escape_control;
+use ringlog_runtime::io::{StopSignal, available_cpus};
+use ringlog_settings::config::{self, BrokerConfig};
 
 use crate::environment::host::{self, BrokerCpu, HostFacts};
 use crate::environment::listeners::{self, Listeners};

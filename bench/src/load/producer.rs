@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use ringlog_client::batch::HEADER_SIZE;
+use ringlog_base::batch::HEADER_SIZE;
+use ringlog_base::types::{Monotonic, Timestamp};
 use ringlog_client::client::{
     BatchReport, Client, ClientProperties, ClientRole, Producer, ProducerOptions, ProducerRecord,
     TopicProducer, partition_for_key,
 };
-use ringlog_client::io::{Notify, Reactor};
-use ringlog_client::types::{Monotonic, Timestamp};
+use ringlog_runtime::io::{Notify, Reactor};
 
 use self::topics::TopicProduced;
 use crate::clients::{self, failed};

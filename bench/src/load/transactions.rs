@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use ringlog_base::types::Monotonic;
 use ringlog_client::client::Producer;
-use ringlog_client::io::Reactor;
-use ringlog_client::types::Monotonic;
+use ringlog_runtime::io::Reactor;
 
 use crate::load::LoadState;
 use crate::measurement::latency_log::{LatencyLog, LatencySummary};

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use ringlog_base::protocol::ApiKey;
 use ringlog_broker::profile::{
     ApiProfile, Cause, Followers, Gauges, Profile, ProfileClient, ProfileError, SlowRequest,
     StageTime, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, degradation_warning,
 };
 use ringlog_broker::server::Broker;
-use ringlog_client::protocol::ApiKey;
 use ringlog_launcher::cli::units::{duration, thousands};
 use ringlog_launcher::cli::{prepare_sampling, wait_for_stacks};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
 use ringlog_base::metrics::{HistogramSnapshot, Snapshot};
-use ringlog_client::protocol::ApiKey;
+use ringlog_base::protocol::ApiKey;
 use ringlog_launcher::cli::units::duration;
 
 use crate::measurement::latency_log::percentile_curve;

@@ -6,9 +6,9 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use ringlog::config::BrokerConfig;
-use ringlog::io::StopSignal;
-use ringlog::server::Broker;
+use ringlog_broker::server::Broker;
+use ringlog_runtime::io::StopSignal;
+use ringlog_settings::config::BrokerConfig;
 
 use super::shape::{SHORT_REPLAY, write_shape};
 use super::{bench, directory, report};

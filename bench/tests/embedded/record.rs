@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ringlog::client::{Client, ClientOptions, Producer, ProducerOptions, ProducerRecord};
-use ringlog::io::{self, Reactor, ReactorOptions};
+use ringlog_client::client::{Client, ClientOptions, Producer, ProducerOptions, ProducerRecord};
+use ringlog_runtime::io::{self, Reactor, ReactorOptions};
 use serde_json::{Value, json};
 
 use super::{bench, directory, report, start_broker};

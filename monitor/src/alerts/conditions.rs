@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringlog::types::NodeId;
+use ringlog_base::types::NodeId;
 
 use super::{Rule, RuleKind};
 use crate::cluster::{Snapshot, Topic};

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::{join, join_all, join3};
-use ringlog::client::{Admin, ClientError, QuorumView, Reassignment, TopicView};
-use ringlog::protocol::RemoteLog;
-use ringlog::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use ringlog::types::{NodeId, Timestamp, TopicPartition};
+use ringlog_base::protocol::RemoteLog;
+use ringlog_base::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ringlog_base::types::{NodeId, Timestamp, TopicPartition};
+use ringlog_client::client::{Admin, ClientError, QuorumView, Reassignment, TopicView};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
@@ -134,7 +134,7 @@ impl Collector {
 
 /// Returns a snapshot with only the live brokers, and all topics.
 async fn metadata(bridge: &Bridge) -> Result<(Snapshot, Vec<TopicView>), KafkaError> {
-    let read = |client: ringlog::client::Client| async move {
+    let read = |client: ringlog_client::client::Client| async move {
         // The second attempt asks another broker, so the failure of one is not an outage.
         let view = match client.refresh().await {
             Ok(view) => view,
@@ -162,7 +162,7 @@ async fn from_controller(
     bridge: &Bridge,
     snapshot: &mut Snapshot,
 ) -> BTreeMap<TopicPartition, Reassignment> {
-    let read = |client: ringlog::client::Client| async move {
+    let read = |client: ringlog_client::client::Client| async move {
         let (admin, reactor) = (Admin::new(&client), client.reactor());
         let results = join3(
             reactor.timeout(CONTROLLER_TIMEOUT, admin.describe_brokers()),

@@ -1,7 +1,7 @@
 //! The error of a call to a cluster.
 
-use ringlog::client::{ClientError, GroupError};
-use ringlog::types::KafkaErrorCode;
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_client::client::{ClientError, GroupError};
 
 /// Why a call to a cluster failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog::client::{Admin, Client, ClientSecurity};
+use ringlog_client::client::{Admin, Client, ClientSecurity};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use ringlog::protocol::StrBytes;
-use ringlog::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ringlog::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
-use ringlog::types::{NodeId, Offset, PartitionIndex};
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
+use ringlog_base::types::{NodeId, Offset, PartitionIndex};
 
 use super::bridge::{Bridge, Lane};
 use super::error::KafkaError;

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ringlog::client::{BrokerAddress, ClientOptions, ClientProperties, ClientRole, ClientSecurity};
+use ringlog_client::client::{
+    BrokerAddress, ClientOptions, ClientProperties, ClientRole, ClientSecurity,
+};
 
 use crate::config::{ClusterConfig, read_file};
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringlog::client::TopicView;
-use ringlog::protocol::RemoteLog;
-use ringlog::protocol::messages::{DescribeLogDirsResponse, ListOffsetsResponse};
-use ringlog::types::{NodeId, Offset, PartitionIndex};
+use ringlog_base::protocol::RemoteLog;
+use ringlog_base::protocol::messages::{DescribeLogDirsResponse, ListOffsetsResponse};
+use ringlog_base::types::{NodeId, Offset, PartitionIndex};
+use ringlog_client::client::TopicView;
 
 use super::collector::Responses;
 use super::error::KafkaError;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
-use ringlog::protocol::StrBytes;
-use ringlog::protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
-use ringlog::types::{NodeId, PartitionIndex, Timestamp};
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
+use ringlog_base::types::{NodeId, PartitionIndex, Timestamp};
 use serde::Serialize;
 
 use super::bridge::{Bridge, Lane};

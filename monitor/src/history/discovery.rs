@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ringlog::client::ClientError;
-use ringlog::profile::{BrokerListener, find_listeners};
+use ringlog_broker::profile::{BrokerListener, find_listeners};
+use ringlog_client::client::ClientError;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;

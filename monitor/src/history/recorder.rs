@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ringlog::profile::Waits;
+use ringlog_broker::profile::Waits;
 use tokio::task::JoinSet;
 
 use super::Metric;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::join_all;
-use ringlog::profile::{BrokerListener, Event, Followers, SlowRequests, Waits};
+use ringlog_broker::profile::{BrokerListener, Event, Followers, SlowRequests, Waits};
 use serde::{Deserialize, Serialize};
 use tokio::time::MissedTickBehavior;
 use url::Url;

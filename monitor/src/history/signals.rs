@@ -1,6 +1,6 @@
 //! The figures of a broker that both the dashboard's health and alert rules watch.
 
-use ringlog::profile::{Cause, Incident};
+use ringlog_broker::profile::{Cause, Incident};
 
 use super::exposition::sum_gauge;
 use super::{Family, Node};

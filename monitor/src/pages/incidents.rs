@@ -1,6 +1,6 @@
 //! The main causes and the incidents on the latency page.
 
-use ringlog::profile::{Finding, Incident, Origin, Verdict};
+use ringlog_broker::profile::{Finding, Incident, Origin, Verdict};
 use serde::Serialize;
 
 use crate::web::{Context, format};

@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::response::Response;
 use axum::routing::get;
-use ringlog::profile::{Cause, Incident, Origin, STAGE_COLOURS};
+use ringlog_broker::profile::{Cause, Incident, Origin, STAGE_COLOURS};
 use serde::Serialize;
 
 use super::incidents::{self, Diagnosis};

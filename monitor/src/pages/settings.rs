@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ringlog::client::{Admin, Client, ClientError, ConfigEdit, ConfigEntry, ConfigTarget};
-use ringlog::config::ConfigSource;
+use ringlog_client::client::{Admin, Client, ClientError, ConfigEdit, ConfigEntry, ConfigTarget};
+use ringlog_settings::config::ConfigSource;
 use serde::{Deserialize, Serialize};
 
 use crate::web::{Context, Key, Result, Table, format};

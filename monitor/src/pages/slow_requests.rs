@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringlog::profile::Picture;
+use ringlog_broker::profile::Picture;
 use serde::Serialize;
 
 use crate::access::ClusterRights;
@@ -168,7 +168,7 @@ impl Row {
 
 #[cfg(test)]
 mod tests {
-    use ringlog::profile::{CAUSE_COLOURS, STAGE_COLOURS};
+    use ringlog_broker::profile::{CAUSE_COLOURS, STAGE_COLOURS};
     use serde_json::json;
 
     use super::*;

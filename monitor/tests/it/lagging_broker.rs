@@ -7,12 +7,12 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, RwLock};
 
-use ringlog::cli::LocalCluster;
-use ringlog::client::{Admin, ScramMechanism};
-use ringlog::config::BrokerConfig;
-use ringlog::io::StopSignal;
-use ringlog::server::Broker;
+use ringlog_broker::server::Broker;
+use ringlog_client::client::{Admin, ScramMechanism};
+use ringlog_launcher::cli::LocalCluster;
 use ringlog_monitor::ClusterConfig;
+use ringlog_runtime::io::StopSignal;
+use ringlog_settings::config::BrokerConfig;
 
 use crate::harness::{Site, host};
 use crate::pages::with_client_of;

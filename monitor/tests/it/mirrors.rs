@@ -1,7 +1,7 @@
 //! The page of mirrors.
 
-use ringlog::client::Admin;
-use ringlog::protocol::MirrorSpec;
+use ringlog_base::protocol::MirrorSpec;
+use ringlog_client::client::Admin;
 use serde_json::Value;
 
 use crate::harness::Site;

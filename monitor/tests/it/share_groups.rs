@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringlog::client::{
+use ringlog_client::client::{
     AcknowledgeType, AcknowledgementMode, Admin, Client, ConfigEdit, ShareConsumer,
     ShareConsumerOptions, ShareRecord,
 };

@@ -20,7 +20,6 @@ mod command;
 mod completions;
 mod config;
 mod consume;
-#[doc(hidden)]
 pub mod fuzzing;
 mod group;
 mod image;

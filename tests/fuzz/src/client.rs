@@ -11,26 +11,26 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use ringlog::batch::{BatchBuilder, BatchOptions, Decompressor};
 use ringlog::client::{
     Admin, Client, ClientOptions, ConfigTarget, FetchOptions, Fetcher, NewTopic, OffsetReset,
     OffsetSpec, Producer, ProducerOptions, ProducerRecord, StartOffset,
 };
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::io::{Accepted, Reactor};
-use ringlog::protocol::hostile::{Direction, Fill};
-use ringlog::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use ringlog::protocol::messages::list_offsets_response::{
+use ringlog_base::batch::{BatchBuilder, BatchOptions, Decompressor};
+use ringlog_base::protocol::hostile::{Direction, Fill};
+use ringlog_base::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use ringlog_base::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ringlog::protocol::messages::metadata_response::{
+use ringlog_base::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use ringlog::protocol::messages::*;
-use ringlog::protocol::{
+use ringlog_base::protocol::messages::*;
+use ringlog_base::protocol::{
     Api, FRAME_PREFIX_SIZE, Header, Parsed, StrBytes, api_versions_response, to_uuid,
 };
-use ringlog::types::TopicId;
+use ringlog_base::types::TopicId;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_runtime::io::{Accepted, Reactor};
 
 use crate::input::Input;
 

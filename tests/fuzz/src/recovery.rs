@@ -6,17 +6,17 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog::batch::{
+use ringlog_base::batch::{
     BatchBuilder, BatchHeader, BatchIter, BatchOptions, CrcCheck, HEAD_SIZE, ScanEnd,
 };
-use ringlog::io::Reactor;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::log::{
+use ringlog_base::types::{Offset, TopicId, TopicPartition};
+use ringlog_formats::log_state::decode_partition_metadata;
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_storage::log::{
     AppendPlan, BatchToAppend, DirectoryOptions, Log, LogConfig, LogDirectory, LogError, OpenLog,
     PARTITION_METADATA, ReadRequest, TailBudget, VerifyPace,
 };
-use ringlog::log_state::decode_partition_metadata;
-use ringlog::types::{Offset, TopicId, TopicPartition};
 
 use crate::directory::{Directory, directory};
 use crate::input::Input;

@@ -7,8 +7,8 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
-use ringlog::for_request_type;
-use ringlog::protocol::{
+use ringlog_base::for_request_type;
+use ringlog_base::protocol::{
     FRAME_PREFIX_SIZE, Header, Parsed, Unencodable, encode_request_frame, request_frame_size,
 };
 

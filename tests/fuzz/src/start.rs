@@ -9,17 +9,17 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ringlog::batch::Decompressor;
 use ringlog::client::{
     Admin, Client, ClientOptions, FetchOptions, Fetcher, OffsetReset, OffsetSpec, StartOffset,
     TopicView,
 };
-use ringlog::config::BrokerConfig;
-use ringlog::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
-use ringlog::io::{Reactor, StopSignal};
-use ringlog::server::{BrokerPlan, run_shard};
-use ringlog::shard::ShardError;
-use ringlog::types::{Offset, PartitionIndex};
+use ringlog_base::batch::Decompressor;
+use ringlog_base::types::{Offset, PartitionIndex};
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_broker::shard::ShardError;
+use ringlog_runtime::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
+use ringlog_runtime::io::{Reactor, StopSignal};
+use ringlog_settings::config::BrokerConfig;
 
 use crate::directory::{Directory, edit_all, log_directory};
 use crate::input::Input;

@@ -8,9 +8,9 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest,
 };
-use ringlog::metrics::Gauge;
-use ringlog::protocol::ApiKey;
-use ringlog::types::ErrorCode::{
+use ringlog_base::metrics::Gauge;
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::types::ErrorCode::{
     self, InvalidConfig, InvalidPartitions, InvalidReplicaAssignment, InvalidReplicationFactor,
     InvalidRequest, InvalidTopicException, PolicyViolation, TopicAlreadyExists,
 };

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::ProducerId;
 use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest};
-use ringlog::protocol::ApiKey;
-use ringlog::types::ErrorCode;
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::topics::{code, init_producer_id, text, versions};

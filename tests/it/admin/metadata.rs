@@ -3,8 +3,8 @@
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
-use ringlog::protocol::ApiKey;
-use ringlog::types::ErrorCode;
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::types::ErrorCode;
 use uuid::Uuid;
 
 use crate::broker::TestBroker;

@@ -1,12 +1,12 @@
 //! The positions of Ringlog's consumer: commits, resets, seeks, pauses and deserialization.
 
-use ringlog::batch::{Codec, Header};
 use ringlog::client::{
     Admin, BytesSerde, Client, ClientOptions, CommittedOffset, Consumer, ConsumerError,
     ConsumerOptions, IntegerSerde, Offsets, Producer, ProducerOptions, ProducerRecord, StartOffset,
     StringSerde, TypedProducer,
 };
-use ringlog::types::{ErrorCode, TopicPartition};
+use ringlog_base::batch::{Codec, Header};
+use ringlog_base::types::{ErrorCode, TopicPartition};
 
 use crate::DEADLINE;
 use crate::consumers::{

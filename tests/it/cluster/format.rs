@@ -236,7 +236,8 @@ fn initial_controllers_form_a_cluster_with_any_cluster_id() {
     assert_eq!(cluster.metadata(2).cluster_id, Some(text(ID)));
     let quorum = describe_quorum(&mut cluster.connect(1), 2);
     let voters = quorum.topics[0].partitions[0].current_voters.iter();
-    let ids = voters.map(|it| ringlog::types::DirectoryId(it.replica_directory_id.into_bytes()));
+    let ids =
+        voters.map(|it| ringlog_base::types::DirectoryId(it.replica_directory_id.into_bytes()));
     assert!(ids.map(|id| id.to_string()).eq(DIRECTORY_IDS));
 
     // The offsets topic waits for the third voter instead of getting two replicas for good.

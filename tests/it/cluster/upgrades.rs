@@ -6,8 +6,8 @@ use std::path::Path;
 
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, UpdateFeaturesRequest};
-use ringlog::metadata::{FeatureRecord, MetadataRecord};
-use ringlog::server::authorization::Resource;
+use ringlog_broker::server::authorization::Resource;
+use ringlog_machines::metadata::{FeatureRecord, MetadataRecord};
 use serde_json::Value;
 
 use crate::broker::TestBroker;

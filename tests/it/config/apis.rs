@@ -15,12 +15,12 @@ use kafka_protocol::messages::{
     AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest,
     IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
-use ringlog::config::{Scope, table};
-use ringlog::protocol::ApiKey;
-use ringlog::types::ErrorCode::{
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::types::ErrorCode::{
     self, InvalidConfig, InvalidRequest, InvalidTopicException, UnknownTopicOrPartition,
     UnsupportedVersion,
 };
+use ringlog_settings::config::{Scope, table};
 
 use crate::broker::TestBroker;
 use crate::topics::{code, create, new_topic, text, versions};

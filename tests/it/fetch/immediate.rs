@@ -1,8 +1,8 @@
 //! Fetch, where it is answered at once: versions, offsets, limits, errors.
 
-use ringlog::batch::Codec;
-use ringlog::protocol::ApiKey;
-use ringlog::types::ErrorCode;
+use ringlog_base::batch::Codec;
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::records::{batch, compressed};

@@ -4,8 +4,8 @@ use kafka_protocol::messages::OffsetForLeaderEpochRequest;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use ringlog::protocol::ApiKey;
-use ringlog::types::ErrorCode;
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::records::batch;

@@ -2,9 +2,9 @@
 
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ringlog::batch::Codec;
-use ringlog::protocol::ApiKey;
-use ringlog::types::ErrorCode;
+use ringlog_base::batch::Codec;
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::records::{batch, now, timed};

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, FindCoordinatorRequest, MetadataRequest,
     OffsetFetchRequest,
 };
-use ringlog::types::ErrorCode;
+use ringlog_base::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
 use crate::config::apis::{TOPIC, value};

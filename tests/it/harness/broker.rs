@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ringlog::config::BrokerConfig;
-use ringlog::io::StopSignal;
-use ringlog::metrics::Snapshot;
-use ringlog::server::authorization::Authorizer;
-use ringlog::server::{Broker, BrokerInfo};
+use ringlog_base::metrics::Snapshot;
+use ringlog_broker::server::authorization::Authorizer;
+use ringlog_broker::server::{Broker, BrokerInfo};
+use ringlog_runtime::io::StopSignal;
+use ringlog_settings::config::BrokerConfig;
 use tempfile::TempDir;
 
 use crate::wire::Wire;

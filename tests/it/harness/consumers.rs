@@ -9,8 +9,8 @@ use ringlog::client::{
     Admin, Client, ClientOptions, ClientProperties, Consumer, ConsumerOptions, ConsumerRecord,
     ListenerResult, NewTopic, Producer, ProducerOptions, ProducerRecord, RebalanceListener,
 };
-use ringlog::io::{self, ReactorOptions};
-use ringlog::types::TopicPartition;
+use ringlog_base::types::TopicPartition;
+use ringlog_runtime::io::{self, ReactorOptions};
 
 use crate::DEADLINE;
 use crate::broker::TestBroker;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
-use ringlog::protocol::{
+use ringlog_base::protocol::{
     FRAME_PREFIX_SIZE, decode_response, encode_request_frame, response_correlation_id,
     response_frame_size,
 };

@@ -12,10 +12,10 @@ use nix::sys::signal::Signal;
 use nix::sys::stat::{major, minor};
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
-use ringlog::config::BrokerConfig;
-use ringlog::io::StopSignal;
-use ringlog::profile::{Cause, Profile, ProfileClient, ProfileError};
-use ringlog::server::Broker;
+use ringlog_broker::profile::{Cause, Profile, ProfileClient, ProfileError};
+use ringlog_broker::server::Broker;
+use ringlog_runtime::io::StopSignal;
+use ringlog_settings::config::BrokerConfig;
 
 use crate::broker::{TestBroker, directory, settings};
 use crate::monitoring::metrics::{free_address, get};

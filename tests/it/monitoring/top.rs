@@ -13,7 +13,7 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use nix::libc;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use ringlog::protocol::encode_request_frame;
+use ringlog_base::protocol::encode_request_frame;
 use serde_json::Value;
 
 use crate::broker::TestBroker;

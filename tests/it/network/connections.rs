@@ -7,8 +7,8 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::{
     ApiVersionsRequest, CreatePartitionsRequest, CreateTopicsRequest, MetadataRequest,
 };
-use ringlog::batch::Codec;
-use ringlog::types::ErrorCode;
+use ringlog_base::batch::Codec;
+use ringlog_base::types::ErrorCode;
 use socket2::SockRef;
 
 use crate::broker::{TestBroker, directory};

@@ -1,8 +1,8 @@
 //! Produce, where it succeeds: every version, codec, acks, and who sets the time.
 
-use ringlog::batch::{BatchOptions, Codec};
-use ringlog::protocol::ApiKey;
-use ringlog::types::ErrorCode;
+use ringlog_base::batch::{BatchOptions, Codec};
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::eventually;

@@ -1,9 +1,9 @@
 //! What Produce refuses, with the codes that were measured on Kafka; nothing of it is stored.
 
 use bytes::Bytes;
-use ringlog::batch::{BatchBuilder, BatchOptions, Codec, NO_TIMESTAMP, Producer};
-use ringlog::protocol::ApiKey;
-use ringlog::types::ErrorCode::{
+use ringlog_base::batch::{BatchBuilder, BatchOptions, Codec, NO_TIMESTAMP, Producer};
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::types::ErrorCode::{
     self, CorruptMessage, InvalidRecord, InvalidRequiredAcks, InvalidTimestamp, MessageTooLarge,
     TransactionalIdAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition,
     UnsupportedCompressionType,

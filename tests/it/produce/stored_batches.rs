@@ -1,8 +1,8 @@
 //! What a topic's settings do to a batch before it is stored: codec, size, timestamps, keys.
 
 use bytes::Bytes;
-use ringlog::batch::{BatchBuilder, BatchIter, BatchOptions, Codec, CrcCheck, NO_TIMESTAMP};
-use ringlog::types::ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge};
+use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, Codec, CrcCheck, NO_TIMESTAMP};
+use ringlog_base::types::ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge};
 
 use crate::broker::TestBroker;
 use crate::records::{compressed, fetched, now, of_values, sequenced, timed};

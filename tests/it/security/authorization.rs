@@ -16,13 +16,13 @@ use std::sync::{Arc, Mutex};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use ringlog::protocol::{APIS, Api, CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
-use ringlog::server::authorization::Operation::{
+use ringlog_base::protocol::{APIS, Api, CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
+use ringlog_broker::server::authorization::Operation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
     IdempotentWrite, Read, Write,
 };
-use ringlog::server::authorization::Resource::{self, Cluster};
-use ringlog::server::authorization::{Authorizer, Session};
+use ringlog_broker::server::authorization::Resource::{self, Cluster};
+use ringlog_broker::server::authorization::{Authorizer, Session};
 
 use crate::broker::TestBroker;
 use crate::security::acls;

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use ringlog::security::tls::generate::{Authority, Subject, Validity};
-use ringlog::server::authorization::{Operation, Resource};
+use ringlog_broker::server::authorization::{Operation, Resource};
+use ringlog_settings::security::tls::generate::{Authority, Subject, Validity};
 
 use crate::cluster::push::{metric, wait_for_replicas};
 use crate::cluster::replication::NO_TIMEOUTS;

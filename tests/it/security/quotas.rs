@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, ApiVersionsRequest, MetadataRequest};
-use ringlog::profile::{Cause, ProfileClient, Waits};
+use ringlog_broker::profile::{Cause, ProfileClient, Waits};
 
 use crate::broker::TestBroker;
 use crate::monitoring::metrics::page;

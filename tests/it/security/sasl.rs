@@ -9,10 +9,10 @@ use std::time::{Duration, SystemTime};
 use ringlog::client::{
     Admin, Client, ClientError, ClientOptions, ClientProperties, ClientRole, ScramMechanism,
 };
-use ringlog::io::{self, ReactorOptions};
-use ringlog::metrics::ExtraCounter;
-use ringlog::protocol::messages::MetadataRequest;
-use ringlog::security::tls::generate::{Authority, Subject, Validity};
+use ringlog_base::metrics::ExtraCounter;
+use ringlog_base::protocol::messages::MetadataRequest;
+use ringlog_runtime::io::{self, ReactorOptions};
+use ringlog_settings::security::tls::generate::{Authority, Subject, Validity};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use kafka_protocol::ResponseError;
-use ringlog::metrics::{Counter, ExtraCounter, ExtraGauge};
+use ringlog_base::metrics::{Counter, ExtraCounter, ExtraGauge};
 
 use crate::broker::TestBroker;
 use crate::config::apis::set;

@@ -2,8 +2,8 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::DeleteTopicsRequest;
-use ringlog::metrics::Counter;
-use ringlog::server::authorization::Resource;
+use ringlog_base::metrics::Counter;
+use ringlog_broker::server::authorization::Resource;
 
 use crate::config::apis::set;
 use crate::eventually;

@@ -7,8 +7,8 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteTopicsRequest,
 };
-use ringlog::batch::{BatchBuilder, BatchOptions, Codec};
-use ringlog::metrics::Counter;
+use ringlog_base::batch::{BatchBuilder, BatchOptions, Codec};
+use ringlog_base::metrics::Counter;
 
 use crate::config::apis::set;
 use crate::eventually;
@@ -291,6 +291,6 @@ fn deleting_a_topic_ends_its_fetches_and_unloads_its_share_partitions() {
     assert_eq!(error_code, unknown);
     let unknown_id = ResponseError::UnknownTopicId.code();
     assert_eq!(a.try_acknowledge(&[(0, 0, &[ACCEPT])]), unknown_id);
-    let loaded = ringlog::metrics::ExtraGauge::SharePartitions;
+    let loaded = ringlog_base::metrics::ExtraGauge::SharePartitions;
     assert_eq!(broker.snapshot().extra_gauge(loaded), 0);
 }

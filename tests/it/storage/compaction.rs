@@ -13,10 +13,10 @@ use kafka_protocol::messages::{
     FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest,
 };
 use nix::sys::signal::Signal;
-use ringlog::batch::{
+use ringlog_base::batch::{
     BatchBuilder, BatchIter, BatchOptions, Codec, CrcCheck, Decompressor, Producer, RecordIter,
 };
-use ringlog::metrics::{ExtraCounter, ExtraGauge};
+use ringlog_base::metrics::{ExtraCounter, ExtraGauge};
 
 use crate::broker::{TestBroker, directory};
 use crate::commands::log_files::log;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use nix::sys::signal::Signal;
-use ringlog::log::FLUSH_FAILED_PREFIX;
-use ringlog::types::ErrorCode;
+use ringlog_base::types::ErrorCode;
+use ringlog_storage::log::FLUSH_FAILED_PREFIX;
 
 use crate::broker::directory;
 use crate::eventually;

@@ -7,9 +7,9 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::{AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest};
-use ringlog::protocol::from_uuid;
-use ringlog::server::authorization::{Operation, Resource};
-use ringlog::types::ErrorCode::{ClusterAuthorizationFailed, InvalidConfig};
+use ringlog_base::protocol::from_uuid;
+use ringlog_base::types::ErrorCode::{ClusterAuthorizationFailed, InvalidConfig};
+use ringlog_broker::server::authorization::{Operation, Resource};
 
 use crate::admin::create_topics::delete;
 use crate::broker::TestBroker;

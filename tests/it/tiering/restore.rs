@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ringlog::batch::{BatchIter, Codec, CrcCheck};
-use ringlog::metrics::ExtraCounter;
-use ringlog::protocol::{from_uuid, to_uuid};
-use ringlog::types::TopicId;
+use ringlog_base::batch::{BatchIter, Codec, CrcCheck};
+use ringlog_base::metrics::ExtraCounter;
+use ringlog_base::protocol::{from_uuid, to_uuid};
+use ringlog_base::types::TopicId;
 use serde_json::{Value, json};
 
 use crate::admin::create_topics::delete;

@@ -3,8 +3,8 @@
 use std::fs;
 
 use kafka_protocol::messages::DescribeLogDirsRequest;
-use ringlog::metrics::ExtraCounter;
-use ringlog::protocol::{ApiKey, RemoteLog};
+use ringlog_base::metrics::ExtraCounter;
+use ringlog_base::protocol::{ApiKey, RemoteLog};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -6,17 +6,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog::batch::{
+use ringlog_base::batch::{
     BatchBuilder, BatchHeader, BatchOptions, Codec, Compression, HEAD_SIZE, Producer,
 };
-use ringlog::io::sim::Random;
-use ringlog::io::{Reactor, Task};
-use ringlog::log::{
+use ringlog_base::types::{DirectoryId, ErrorCode, Offset, Timestamp, TopicId, TopicPartition};
+use ringlog_formats::log_state::{MetaProperties, ProducerBatch, SequenceCheck};
+use ringlog_runtime::io::sim::Random;
+use ringlog_runtime::io::{Reactor, Task};
+use ringlog_storage::log::{
     AppendPlan, BatchToAppend, BrokenRule, DirectoryOptions, Landmarks, Log, LogConfig,
     LogDirectory, LogError, OpenLog, ReadOutcome, ReadRequest, TailBudget,
 };
-use ringlog::log_state::{MetaProperties, ProducerBatch, SequenceCheck};
-use ringlog::types::{DirectoryId, ErrorCode, Offset, Timestamp, TopicId, TopicPartition};
 use ringlog_storage::log::{JournalOptions, Journals, SpaceBudget};
 
 use super::Emphasis;

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ringlog::log::{LogConfig, LogProgress, ReadRequest, TimestampOffset};
-use ringlog::log_state::{LeaderEpochCache, ProducerBatch, ProducerState};
-use ringlog::types::{LeaderEpoch, Offset, Timestamp};
+use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
+use ringlog_formats::log_state::{LeaderEpochCache, ProducerBatch, ProducerState};
+use ringlog_storage::log::{LogConfig, LogProgress, ReadRequest, TimestampOffset};
 
 /// A batch that was appended.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use ringlog::batch::{BatchBuilder, BatchOptions};
-use ringlog::io::sim::Random;
-use ringlog::log::LogConfig;
-use ringlog::types::{LeaderEpoch, Offset};
+use ringlog_base::batch::{BatchBuilder, BatchOptions};
+use ringlog_base::types::{LeaderEpoch, Offset};
+use ringlog_runtime::io::sim::Random;
 use ringlog_simulator::sim::{Imitation, RegularLoad};
 use ringlog_storage::log::JournalOptions;
+use ringlog_storage::log::LogConfig;
 
 /// How the batches of a seed differ from each other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

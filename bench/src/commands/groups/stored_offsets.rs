@@ -8,12 +8,12 @@ use std::time::SystemTime;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
+use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use ringlog_base::protocol::messages::{MetadataRequest, OffsetFetchRequest};
+use ringlog_base::protocol::{Api, coordinator_partition};
+use ringlog_base::types::KafkaErrorCode;
 use ringlog_client::client::{Admin, Connection, NewTopic};
-use ringlog_client::protocol::messages::metadata_request::MetadataRequestTopic;
-use ringlog_client::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use ringlog_client::protocol::messages::{MetadataRequest, OffsetFetchRequest};
-use ringlog_client::protocol::{Api, coordinator_partition};
-use ringlog_client::types::KafkaErrorCode;
 use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
 
 use super::command::Figures;

@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Result;
+use ringlog_base::types::{Offset, Timestamp};
 use ringlog_client::client::Admin;
-use ringlog_client::types::{Offset, Timestamp};
 use ringlog_launcher::cli::units::number;
 
 use super::reader::Reading;

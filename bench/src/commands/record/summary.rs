@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_client::batch::Codec;
+use ringlog_base::batch::Codec;
 use ringlog_launcher::cli::units::{number, plural, thousands};
 
 use crate::output::report::{line, wrapped_lines};

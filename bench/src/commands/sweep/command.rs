@@ -108,7 +108,7 @@ impl SweepArgs {
             self.load.shape.is_none() || self.producers.len() == 1,
             "with --shape, --producers takes one number"
         );
-        let default = [(PARTITIONS_PER_CPU * ringlog_client::io::available_cpus().len()) as u32];
+        let default = [(PARTITIONS_PER_CPU * ringlog_runtime::io::available_cpus().len()) as u32];
         let partitions = match self.partitions.is_empty() {
             true => &default[..],
             false => &self.partitions,

@@ -12,9 +12,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::Result;
+use ringlog_base::types::Monotonic;
 use ringlog_client::client::{ClientProperties, Producer, ProducerRecord, TopicProducer};
-use ringlog_client::io::Reactor;
-use ringlog_client::types::Monotonic;
+use ringlog_runtime::io::Reactor;
 
 use super::{ProducePlan, STOP_CHECK_INTERVAL, Tally};
 use crate::clients::failed;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use ringlog_base::metrics::{Counter, ExtraCounter, Snapshot};
-use ringlog_client::protocol::ApiKey;
+use ringlog_base::protocol::ApiKey;
 
 use super::report::{REQUESTS, Totals};
 

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Buf;
 use futures_util::future::{join_all, join4};
-use ringlog::client::Admin;
-use ringlog::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use ringlog::protocol::messages::{
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
     OffsetFetchRequest,
 };
-use ringlog::types::{NodeId, Offset, PartitionIndex};
+use ringlog_base::types::{NodeId, Offset, PartitionIndex};
+use ringlog_client::client::Admin;
 
 use super::share;
 use crate::cluster::bridge::{Bridge, Lane};

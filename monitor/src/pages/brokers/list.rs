@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::response::Response;
 use axum::routing::{get, post};
-use ringlog::client::ConfigTarget;
+use ringlog_client::client::ConfigTarget;
 use serde::Serialize;
 
 use super::{balance, creators, mirrors, transactions};

@@ -2,8 +2,8 @@
 
 use askama::Template;
 use axum::response::Response;
-use ringlog::client::Admin;
-use ringlog::protocol::{MirrorPartitionView, MirrorView};
+use ringlog_base::protocol::{MirrorPartitionView, MirrorView};
+use ringlog_client::client::Admin;
 use serde::Serialize;
 
 use crate::web::{Context, Key, Result, Table, format};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use axum::response::Response;
-use ringlog::client::{Admin, ClientQuota, QuotaEntity, QuotaFilter, QuotaName};
+use ringlog_client::client::{Admin, ClientQuota, QuotaEntity, QuotaFilter, QuotaName};
 use serde::{Deserialize, Serialize};
 
 use super::routes::{Frame, call, checked_name, wait_until};

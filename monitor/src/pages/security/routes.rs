@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::routing::{get, post};
-use ringlog::client::{Admin, SecurityAdminError};
+use ringlog_client::client::{Admin, SecurityAdminError};
 use serde::Serialize;
 
 use super::{acls, quotas, users};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
-use ringlog::client::{Admin, ScramMechanism, SecurityAdminError};
+use ringlog_client::client::{Admin, ScramMechanism, SecurityAdminError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::response::Response;
-use ringlog::client::{Admin, ClientError, ConfigTarget, NewTopic, TopicResult};
+use ringlog_client::client::{Admin, ClientError, ConfigTarget, NewTopic, TopicResult};
 use serde::Deserialize;
 
 use crate::cluster::{Snapshot, Topic};
@@ -143,7 +143,7 @@ pub(super) async fn empty(cx: Context, Input(input): Input<Confirmation>) -> Res
     let (name, emptied) = (&topic.name, topic.name.clone());
     cx.confirm(&input.confirm, name)?;
     let all: Vec<_> = topic.partitions.iter().map(|it| (it.index, None)).collect();
-    let empty = async move |client: ringlog::client::Client| {
+    let empty = async move |client: ringlog_client::client::Client| {
         // The client's cached metadata may lack new partitions.
         client.refresh().await?;
         let starts = Admin::new(&client).delete_records(&emptied, &all).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use askama::Template;
 use axum::response::Response;
 use axum::routing::{get, post};
-use ringlog::client::{Admin, ConfigTarget};
+use ringlog_client::client::{Admin, ConfigTarget};
 use serde::Serialize;
 
 use super::{changes, send};

@@ -37,8 +37,7 @@ const SLEEP_MIN: u64 = 100_000;
 /// seed. When nothing is ready the clock jumps to the next event.
 ///
 /// ```
-/// # use ringlog_runtime as ringlog;
-/// use ringlog::io::sim::{MachineId, SimOptions, Simulation};
+/// use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 ///
 /// let sim = Simulation::new(SimOptions::with_seed(7));
 /// let sum = sim.run(MachineId::FIRST, |reactor| async move {

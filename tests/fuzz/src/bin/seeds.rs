@@ -4,9 +4,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ringlog::batch::Codec;
-use ringlog::log_state::RecoveryCheckpoint;
-use ringlog::protocol::Api;
+use ringlog_base::batch::Codec;
+use ringlog_base::protocol::Api;
+use ringlog_formats::log_state::RecoveryCheckpoint;
 use serde::Deserialize;
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../golden");
@@ -191,9 +191,11 @@ impl Seeds {
             let bytes = bytes.expect("a golden log");
             self.add("files", &[&[17], &bytes[..bytes.len().min(8 << 10)]]);
             let mut records = Vec::new();
-            let batches = ringlog::batch::BatchIter::new(&bytes, ringlog::batch::CrcCheck::Skip);
+            let batches =
+                ringlog_base::batch::BatchIter::new(&bytes, ringlog_base::batch::CrcCheck::Skip);
             for batch in batches {
-                for record in ringlog::batch::RecordIter::new(batch.header(), batch.payload()) {
+                for record in ringlog_base::batch::RecordIter::new(batch.header(), batch.payload())
+                {
                     let value = record
                         .ok()
                         .and_then(|record| record.value)
