@@ -73,7 +73,9 @@ fn report(source: &Source, line: usize, text: String, findings: &mut Vec<Finding
 
 /// Integration tests are exempt, because they also stand for programs that use the released API.
 fn replaced_types(source: &Source, findings: &mut Vec<Finding>) {
-    let is_adapter = source.path.ends_with("/released.rs") || source.path == "src/client/lib.rs";
+    let is_adapter = source.path.ends_with("/released.rs")
+        || source.path == "src/client/lib.rs"
+        || source.path == "src/clients/client/error.rs";
     if !source.path.split('/').any(|part| part == "src") || is_adapter {
         return;
     }

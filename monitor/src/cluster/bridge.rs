@@ -106,7 +106,7 @@ impl Bridge {
         let api = api_of::<R>()?;
         self.submit(move |session| async move {
             let connection = session.connection(node, lane).await?;
-            let version = connection.api_version(api, version_max)?;
+            let version = connection.version(api, version_max)?;
             Ok(connection.call(version, &build(version)).await?)
         })
         .await
@@ -117,7 +117,7 @@ impl Bridge {
         let api = api_of::<R>()?;
         self.submit(move |session| async move {
             let connection = session.connection(node, Lane::Collector).await?;
-            Ok(connection.api_version(api, i16::MAX)?)
+            Ok(connection.version(api, i16::MAX)?)
         })
         .await
     }

@@ -23,11 +23,10 @@ use ringlog_base::protocol::messages::{
 use ringlog_base::protocol::{Api, StrBytes, from_uuid};
 use ringlog_base::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
 
-use super::cluster_view::{BrokerAddress, ClusterView};
+use super::cluster_view::{BrokerAddress, ClusterView, TopicView};
 use super::connection::Connection;
-use super::error::CallError;
+use super::error::ClientError;
 use super::fetcher::Isolation;
-use super::released::{ClientError, TopicView};
 use super::routing::Client;
 
 /// The offset that means the high watermark in a DeleteRecords request.
@@ -146,7 +145,7 @@ impl Admin {
         &self,
         topics: &[NewTopic],
         validate_only: bool,
-    ) -> Result<Vec<TopicResult>, CallError> {
+    ) -> Result<Vec<TopicResult>, ClientError> {
         let wanted = topics.iter().map(creatable_topic).collect();
         let request = CreateTopicsRequest::default()
             .with_topics(wanted)
@@ -156,8 +155,8 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.negotiate(Api::CreateTopics, i16::MAX)?;
-                let response = connection.request(version, request).await?;
+                let version = connection.version(Api::CreateTopics, i16::MAX)?;
+                let response = connection.call(version, request).await?;
                 let codes = response.topics.iter().map(|topic| topic.error_code);
                 check_controller("CreateTopics request", codes)?;
                 Ok(response)
@@ -184,11 +183,11 @@ impl Admin {
             .await
     }
 
-    async fn send_delete_topics(&self, names: &[&str]) -> Result<Vec<TopicResult>, CallError> {
+    async fn send_delete_topics(&self, names: &[&str]) -> Result<Vec<TopicResult>, ClientError> {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.negotiate(Api::DeleteTopics, i16::MAX)?;
+                let version = connection.version(Api::DeleteTopics, i16::MAX)?;
                 let mut request = DeleteTopicsRequest::default()
                     .with_timeout_ms(millis(self.client.options().request_timeout));
                 let wanted = names.iter().map(|name| topic_name(name));
@@ -199,7 +198,7 @@ impl Admin {
                 } else {
                     request.topic_names = wanted.collect();
                 }
-                let response = connection.request(version, &request).await?;
+                let response = connection.call(version, &request).await?;
                 let codes = response.responses.iter().map(|topic| topic.error_code);
                 check_controller("DeleteTopics request", codes)?;
                 Ok(response)
@@ -223,14 +222,6 @@ impl Admin {
         &self,
         names: Option<&[&str]>,
     ) -> Result<Vec<TopicView>, ClientError> {
-        Ok(self.topic_views(names).await?)
-    }
-
-    /// As [`Admin::describe_topics`], for use inside the client.
-    pub(super) async fn topic_views(
-        &self,
-        names: Option<&[&str]>,
-    ) -> Result<Vec<TopicView>, CallError> {
         let view = self.metadata(names).await?;
         Ok(view.topics.into_values().collect())
     }
@@ -239,13 +230,13 @@ impl Admin {
     pub async fn describe_cluster(&self) -> Result<ClusterView, ClientError> {
         self.read(|| async move {
             let connection = self.client.any_connection().await?;
-            let Ok(version) = connection.negotiate(Api::DescribeCluster, i16::MAX) else {
+            let Ok(version) = connection.version(Api::DescribeCluster, i16::MAX) else {
                 return self.metadata(Some(&[])).await;
             };
             let request = DescribeClusterRequest::default();
-            let response = connection.request(version, &request).await?;
+            let response = connection.call(version, &request).await?;
             let message = response.error_message.as_deref();
-            CallError::check(
+            ClientError::check(
                 response.error_code,
                 || "DescribeCluster request".into(),
                 message,
@@ -263,7 +254,6 @@ impl Admin {
             })
         })
         .await
-        .map_err(ClientError::from)
     }
 
     /// Returns one offset for each of these partitions of a topic, in order. `None` means that no
@@ -273,19 +263,10 @@ impl Admin {
         topic: &str,
         specs: &[(PartitionIndex, OffsetSpec)],
     ) -> Result<Vec<Option<Offset>>, ClientError> {
-        Ok(self.offsets_of(topic, specs).await?)
-    }
-
-    /// As [`Admin::list_offsets`], for use inside the client.
-    pub(super) async fn offsets_of(
-        &self,
-        topic: &str,
-        specs: &[(PartitionIndex, OffsetSpec)],
-    ) -> Result<Vec<Option<Offset>>, CallError> {
         let lookups = specs
             .iter()
             .map(|&(index, spec)| (index, OffsetLookup::Spec(spec)));
-        self.find_offsets(topic, &Vec::from_iter(lookups)).await
+        self.look_up_offsets(topic, &Vec::from_iter(lookups)).await
     }
 
     /// As [`Admin::list_offsets`], for any [`OffsetLookup`].
@@ -295,15 +276,6 @@ impl Admin {
         topic: &str,
         specs: &[(PartitionIndex, OffsetLookup)],
     ) -> Result<Vec<Option<Offset>>, ClientError> {
-        Ok(self.find_offsets(topic, specs).await?)
-    }
-
-    /// As [`Admin::look_up_offsets`], for use inside the client.
-    pub(super) async fn find_offsets(
-        &self,
-        topic: &str,
-        specs: &[(PartitionIndex, OffsetLookup)],
-    ) -> Result<Vec<Option<Offset>>, CallError> {
         let last = specs.iter().map(|(partition, _)| *partition).max();
         // This is outside the retry loop because it retries by itself, and stops when that cannot
         // help.
@@ -338,9 +310,9 @@ impl Admin {
         topic: &str,
         specs: &[(PartitionIndex, OffsetLookup)],
         found: &mut BTreeMap<PartitionIndex, Offset>,
-    ) -> Result<(), CallError> {
+    ) -> Result<(), ClientError> {
         let connection = self.client.connection(leader).await?;
-        let version = connection.negotiate(Api::ListOffsets, i16::MAX)?;
+        let version = connection.version(Api::ListOffsets, i16::MAX)?;
         let partitions = specs.iter().map(|(partition, spec)| {
             ListOffsetsPartition::default()
                 .with_partition_index(*partition)
@@ -359,7 +331,7 @@ impl Admin {
         if version >= 10 {
             request.timeout_ms = millis(self.client.options().request_timeout);
         }
-        let response = connection.request(version, &request).await?;
+        let response = connection.call(version, &request).await?;
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let index = partition.partition_index;
             if partition.error_code == KafkaErrorCode::OFFSET_NOT_AVAILABLE.code()
@@ -367,7 +339,7 @@ impl Admin {
             {
                 continue;
             }
-            CallError::check(partition.error_code, || format!("{topic}-{index}"), None)?;
+            ClientError::check(partition.error_code, || format!("{topic}-{index}"), None)?;
             if partition.offset >= 0 {
                 found.insert(index, partition.offset);
             }
@@ -400,7 +372,7 @@ impl Admin {
                 Ok(deleted)
             })
             .await?;
-        let missing = || CallError::Broker {
+        let missing = || ClientError::Broker {
             subject: format!("topic `{topic}`").into(),
             code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
             message: Some("the broker's response omits a requested partition".into()),
@@ -408,7 +380,7 @@ impl Admin {
         let starts = before
             .iter()
             .map(|(partition, _)| deleted.remove(partition).unwrap_or_else(|| Err(missing())));
-        Ok(starts.map(|it| it.map_err(ClientError::from)).collect())
+        Ok(starts.collect())
     }
 
     async fn delete_records_at(
@@ -416,9 +388,9 @@ impl Admin {
         leader: NodeId,
         topic: &str,
         before: &[(PartitionIndex, Option<Offset>)],
-    ) -> Result<BTreeMap<PartitionIndex, Result<Offset, CallError>>, CallError> {
+    ) -> Result<BTreeMap<PartitionIndex, Result<Offset, ClientError>>, ClientError> {
         let connection = self.client.connection(leader).await?;
-        let version = connection.negotiate(Api::DeleteRecords, i16::MAX)?;
+        let version = connection.version(Api::DeleteRecords, i16::MAX)?;
         let partitions = before.iter().map(|&(partition, offset)| {
             DeleteRecordsPartition::default()
                 .with_partition_index(partition)
@@ -430,12 +402,12 @@ impl Admin {
         let request = DeleteRecordsRequest::default()
             .with_topics(vec![wanted])
             .with_timeout_ms(millis(self.client.options().request_timeout));
-        let response = connection.request(version, &request).await?;
+        let response = connection.call(version, &request).await?;
         let mut deleted = BTreeMap::new();
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let index = partition.partition_index;
             let subject = || format!("{topic}-{index}");
-            let start = match CallError::check(partition.error_code, subject, None) {
+            let start = match ClientError::check(partition.error_code, subject, None) {
                 Ok(()) => Ok(partition.low_watermark),
                 // Deletion is idempotent, so the whole call can be retried.
                 Err(error) if error.is_retriable() => return Err(error),
@@ -446,10 +418,10 @@ impl Admin {
         Ok(deleted)
     }
 
-    async fn metadata(&self, names: Option<&[&str]>) -> Result<ClusterView, CallError> {
+    async fn metadata(&self, names: Option<&[&str]>) -> Result<ClusterView, ClientError> {
         self.read(|| async move {
             let connection = self.client.any_connection().await?;
-            let version = connection.negotiate(Api::Metadata, i16::MAX)?;
+            let version = connection.version(Api::Metadata, i16::MAX)?;
             // In version 0 an empty list means all topics, and there is no null.
             let topics = match names {
                 None => (version == 0).then(Vec::new),
@@ -458,15 +430,15 @@ impl Admin {
             let request = MetadataRequest::default()
                 .with_topics(topics)
                 .with_allow_auto_topic_creation(version < 4);
-            let response = connection.request(version, &request).await?;
-            CallError::check(response.error_code, || "Metadata request".into(), None)?;
+            let response = connection.call(version, &request).await?;
+            ClientError::check(response.error_code, || "Metadata request".into(), None)?;
             Ok(ClusterView::default().updated(&response))
         })
         .await
     }
 
     /// The controller, or where it is not known any broker, which forwards (KIP-590).
-    pub(super) async fn controller(&self) -> Result<Connection, CallError> {
+    pub(super) async fn controller(&self) -> Result<Connection, ClientError> {
         let view = self.client.view();
         match view
             .controller_id
@@ -479,24 +451,24 @@ impl Admin {
 
     /// Makes a call that is safe to repeat, and repeats it while that may help. An unknown broker
     /// ID ends it, because a user may have mistyped the ID.
-    pub(super) async fn read<T, F: Future<Output = Result<T, CallError>>>(
+    pub(super) async fn read<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         call: impl Fn() -> F,
-    ) -> Result<T, CallError> {
-        let may_repeat = |error: &CallError| !matches!(error, CallError::UnknownBroker(_));
+    ) -> Result<T, ClientError> {
+        let may_repeat = |error: &ClientError| !matches!(error, ClientError::UnknownBroker(_));
         self.retry(call, may_repeat).await
     }
 
     /// Makes a call that changes state, and retries it while a broker rejects it with a retriable
     /// code or none is reachable.
-    pub(super) async fn change<T, F: Future<Output = Result<T, CallError>>>(
+    pub(super) async fn change<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         call: impl Fn() -> F,
-    ) -> Result<T, CallError> {
-        let has_no_effect = |error: &CallError| {
+    ) -> Result<T, ClientError> {
+        let has_no_effect = |error: &ClientError| {
             matches!(
                 error,
-                CallError::Broker { .. } | CallError::Unreachable { .. }
+                ClientError::Broker { .. } | ClientError::Unreachable { .. }
             )
         };
         self.retry(call, has_no_effect).await
@@ -507,7 +479,7 @@ impl Admin {
     pub(super) async fn retry_throttled<T: Clone>(
         &self,
         topics: &[T],
-        call: impl AsyncFn(&[T]) -> Result<Vec<TopicResult>, CallError>,
+        call: impl AsyncFn(&[T]) -> Result<Vec<TopicResult>, ClientError>,
     ) -> Result<Vec<TopicResult>, ClientError> {
         let reactor = self.client.reactor();
         let deadline = reactor.now() + self.client.options().api_timeout;
@@ -515,10 +487,9 @@ impl Admin {
         let mut results = call(topics).await?;
         loop {
             let is_throttled = |&index: &usize| {
-                let Err(ClientError::Broker { code, .. }) = results[index].result else {
-                    return false;
-                };
-                KafkaErrorCode::from(code) == KafkaErrorCode::THROTTLING_QUOTA_EXCEEDED
+                let error = results[index].result.as_ref().err();
+                error.and_then(ClientError::broker_code)
+                    == Some(KafkaErrorCode::THROTTLING_QUOTA_EXCEEDED)
             };
             let indexes: Vec<usize> = (0..results.len()).filter(is_throttled).collect();
             if indexes.is_empty() || reactor.now() >= deadline {
@@ -530,7 +501,7 @@ impl Admin {
             for (position, index) in indexes.into_iter().enumerate() {
                 match &retried {
                     Ok(retried) => results[index] = retried[position].clone(),
-                    Err(error) => results[index].result = Err(error.clone().into()),
+                    Err(error) => results[index].result = Err(error.clone()),
                 }
             }
         }
@@ -538,11 +509,11 @@ impl Admin {
 
     /// Repeats `call` after retriable errors that `may_repeat` allows, up to `api_timeout`,
     /// refreshing the metadata in between.
-    async fn retry<T, F: Future<Output = Result<T, CallError>>>(
+    async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         call: impl Fn() -> F,
-        may_repeat: impl Fn(&CallError) -> bool,
-    ) -> Result<T, CallError> {
+        may_repeat: impl Fn(&ClientError) -> bool,
+    ) -> Result<T, ClientError> {
         let reactor = self.client.reactor();
         let deadline = reactor.now() + self.client.options().api_timeout;
         let mut backoff = self.client.retry_backoff();
@@ -567,16 +538,15 @@ pub(super) fn leader_of(
     view: &Rc<ClusterView>,
     topic: &str,
     partition: PartitionIndex,
-) -> Result<NodeId, CallError> {
+) -> Result<NodeId, ClientError> {
     let known = view.topics.get(topic);
-    let error = known.map_or(
-        KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-        TopicView::kafka_code,
-    );
-    CallError::check(error.code(), || format!("topic `{topic}`"), None)?;
+    let error = known.map_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |topic| {
+        topic.error
+    });
+    ClientError::check(error.code(), || format!("topic `{topic}`"), None)?;
     let count = known.map_or(0, |topic| topic.partitions.len());
     if usize::try_from(partition).map_or(true, |index| index >= count) {
-        return Err(CallError::UnknownPartition {
+        return Err(ClientError::UnknownPartition {
             topic: topic.into(),
             partition,
             count,
@@ -585,7 +555,7 @@ pub(super) fn leader_of(
     view.leader(topic, partition)
         // Metadata can still name a leader that has left the cluster.
         .filter(|leader| view.brokers.contains_key(leader))
-        .ok_or_else(|| CallError::Broker {
+        .ok_or_else(|| ClientError::Broker {
             subject: format!("{topic}-{partition}").into(),
             code: KafkaErrorCode::LEADER_NOT_AVAILABLE,
             message: None,
@@ -625,9 +595,9 @@ impl TopicResult {
         message: Option<&str>,
         topic_id: TopicId,
     ) -> TopicResult {
-        let checked = CallError::check(error_code, || format!("topic `{name}`"), message);
+        let checked = ClientError::check(error_code, || format!("topic `{name}`"), message);
         TopicResult {
-            result: checked.map(|()| topic_id).map_err(ClientError::from),
+            result: checked.map(|()| topic_id),
             name,
         }
     }
@@ -638,10 +608,10 @@ impl TopicResult {
 pub(super) fn check_controller(
     what: &'static str,
     mut codes: impl Iterator<Item = i16>,
-) -> Result<(), CallError> {
+) -> Result<(), ClientError> {
     let moved = KafkaErrorCode::NOT_CONTROLLER.code();
     match codes.any(|code| code == moved) {
-        true => CallError::check(moved, || what.into(), None),
+        true => ClientError::check(moved, || what.into(), None),
         false => Ok(()),
     }
 }
@@ -655,12 +625,11 @@ pub(super) fn in_order<'a>(
         .map(|name| {
             answers.remove(name).unwrap_or_else(|| TopicResult {
                 name: name.to_owned(),
-                result: Err(CallError::Broker {
+                result: Err(ClientError::Broker {
                     subject: format!("topic `{name}`").into(),
                     code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
                     message: Some("the broker's response omits this topic".into()),
-                }
-                .into()),
+                }),
             })
         })
         .collect()

@@ -10,8 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::admin::{Admin, millis};
 use super::admin_cluster::text;
-use super::error::CallError;
-use super::released::ClientError;
+use super::error::ClientError;
 
 impl Admin {
     /// Returns the brokers' load and the controller's plan. It is `None` for a single node, for
@@ -24,12 +23,12 @@ impl Admin {
         let view = self.read(|| async move {
             let response = self.call_controller(request).await?;
             let subject = || "the cluster's balance".into();
-            CallError::check(response.error_code, subject, text(&response.error_message))?;
+            ClientError::check(response.error_code, subject, text(&response.error_message))?;
             Ok(TAG
                 .read(&response.unknown_tagged_fields)
                 .and_then(Result::ok))
         });
-        Ok(view.await?)
+        view.await
     }
 
     /// Starts or ends a drain or maintenance. Returns false if the broker does not support that.
@@ -71,14 +70,10 @@ impl Admin {
             .client
             .connection(broker)
             .await?
-            .request(0, &request)
+            .call(0, &request)
             .await?;
         let subject = || format!("broker {broker}");
-        Ok(CallError::check(
-            response.error_code,
-            subject,
-            text(&response.error_message),
-        )?)
+        ClientError::check(response.error_code, subject, text(&response.error_message))
     }
 
     async fn change_balance<T: DeserializeOwned>(
@@ -92,11 +87,11 @@ impl Admin {
         let result = self.read(|| async move {
             let response = self.call_controller(request).await?;
             let subject = || subject.to_owned();
-            CallError::check(response.error_code, subject, text(&response.error_message))?;
+            ClientError::check(response.error_code, subject, text(&response.error_message))?;
             Ok(TAG
                 .read(&response.unknown_tagged_fields)
                 .and_then(Result::ok))
         });
-        Ok(result.await?)
+        result.await
     }
 }

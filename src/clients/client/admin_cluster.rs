@@ -13,8 +13,7 @@ use uuid::Uuid;
 
 use super::admin::{Admin, millis, topic_name};
 use super::cluster_view::BrokerAddress;
-use super::error::CallError;
-use super::released::ClientError;
+use super::error::ClientError;
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -91,13 +90,13 @@ impl Admin {
         let response = self
             .read(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.negotiate_for::<DescribeClusterRequest>(i16::MAX)?;
+                let version = connection.version_of::<DescribeClusterRequest>(i16::MAX)?;
                 let request = DescribeClusterRequest::default()
                     .with_include_fenced_brokers(version >= FENCED_BROKERS_FROM);
-                let response = connection.request(version, &request).await?;
+                let response = connection.call(version, &request).await?;
                 let subject = || "DescribeCluster request".into();
                 let message = response.error_message.as_deref();
-                CallError::check(response.error_code, subject, message)?;
+                ClientError::check(response.error_code, subject, message)?;
                 Ok(response)
             })
             .await?;
@@ -120,9 +119,9 @@ impl Admin {
     #[doc(hidden)]
     pub async fn broker_flags(&self, broker: NodeId) -> Result<BrokerFlags, ClientError> {
         let connection = self.client.connection(broker).await?;
-        let version = connection.negotiate_for::<DescribeClusterRequest>(i16::MAX)?;
+        let version = connection.version_of::<DescribeClusterRequest>(i16::MAX)?;
         let response = connection
-            .request(version, &DescribeClusterRequest::default())
+            .call(version, &DescribeClusterRequest::default())
             .await?;
         Ok(BrokerFlags {
             is_impaired: response.unknown_tagged_fields.contains_key(&IMPAIRED_TAG),
@@ -141,7 +140,7 @@ impl Admin {
         let request = FindCoordinatorRequest::default()
             .with_coordinator_keys(vec![StrBytes::from_string(group.to_owned())])
             .with_unknown_tagged_field(OWNER_SHARD_TAG, bytes::Bytes::new());
-        let response = connection.request(COORDINATOR_KEYS_FROM, &request).await?;
+        let response = connection.call(COORDINATOR_KEYS_FROM, &request).await?;
         let found = response.coordinators.first();
         let shard = found.and_then(|it| it.unknown_tagged_fields.get(&OWNER_SHARD_TAG));
         Ok(shard
@@ -158,14 +157,14 @@ impl Admin {
         let subject = || "the metadata quorum".to_owned();
         self.read(|| async move {
             let response = self.call_controller(request).await?;
-            CallError::check(response.error_code, subject, text(&response.error_message))?;
+            ClientError::check(response.error_code, subject, text(&response.error_message))?;
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            let quorum = partitions.next().ok_or_else(|| CallError::Broker {
+            let quorum = partitions.next().ok_or_else(|| ClientError::Broker {
                 subject: subject().into(),
                 code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
                 message: Some("the broker's response omits the metadata partition".into()),
             })?;
-            CallError::check(quorum.error_code, subject, text(&quorum.error_message))?;
+            ClientError::check(quorum.error_code, subject, text(&quorum.error_message))?;
             Ok(QuorumView {
                 leader_id: quorum.leader_id.0,
                 leader_epoch: quorum.leader_epoch,
@@ -175,7 +174,6 @@ impl Admin {
             })
         })
         .await
-        .map_err(ClientError::from)
     }
 
     /// Makes a running controller a voter. `address` is that of its controller listener, which is
@@ -204,7 +202,6 @@ impl Admin {
             has_changed(code, KafkaErrorCode::DUPLICATE_VOTER, subject, message)
         })
         .await
-        .map_err(ClientError::from)
     }
 
     /// Removes a voter from the quorum. Returns false if there is no such voter.
@@ -224,7 +221,6 @@ impl Admin {
             has_changed(code, KafkaErrorCode::VOTER_NOT_FOUND, subject, message)
         })
         .await
-        .map_err(ClientError::from)
     }
 
     /// Removes a broker's registration without moving its replicas. Returns false if the broker is
@@ -243,17 +239,16 @@ impl Admin {
             )
         })
         .await
-        .map_err(ClientError::from)
     }
 
     /// Makes one attempt at a request that any broker forwards, in the newest common version.
     pub(super) async fn call_controller<R: Request>(
         &self,
         request: &R,
-    ) -> Result<R::Response, CallError> {
+    ) -> Result<R::Response, ClientError> {
         let connection = self.controller().await?;
-        let version = connection.negotiate_for::<R>(i16::MAX)?;
-        connection.request(version, request).await
+        let version = connection.version_of::<R>(i16::MAX)?;
+        connection.call(version, request).await
     }
 }
 
@@ -263,10 +258,10 @@ pub(super) fn has_changed(
     not_needed: KafkaErrorCode,
     subject: impl FnOnce() -> String,
     message: &Option<StrBytes>,
-) -> Result<bool, CallError> {
+) -> Result<bool, ClientError> {
     match code == not_needed.code() {
         true => Ok(false),
-        false => CallError::check(code, subject, text(message)).map(|()| true),
+        false => ClientError::check(code, subject, text(message)).map(|()| true),
     }
 }
 

@@ -7,8 +7,7 @@ use ringlog_base::types::NodeId;
 
 use super::admin::{Admin, millis};
 use super::admin_cluster::text;
-use super::error::CallError;
-use super::released::ClientError;
+use super::error::ClientError;
 
 /// A feature, as one broker reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,12 +24,12 @@ impl Admin {
     #[doc(hidden)]
     pub async fn describe_features(&self, broker: NodeId) -> Result<Vec<FeatureView>, ClientError> {
         let connection = self.client.connection(broker).await?;
-        let version = connection.negotiate_for::<ApiVersionsRequest>(i16::MAX)?;
+        let version = connection.version_of::<ApiVersionsRequest>(i16::MAX)?;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("ringlog"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let response = connection.request(version, &request).await?;
-        CallError::check(response.error_code, || format!("broker {broker}"), None)?;
+        let response = connection.call(version, &request).await?;
+        ClientError::check(response.error_code, || format!("broker {broker}"), None)?;
         let features = response.supported_features.iter().map(|supported| {
             let mut finalized = response.finalized_features.iter();
             let finalized = finalized.find(|it| it.name == supported.name);
@@ -63,21 +62,20 @@ impl Admin {
             .with_validate_only(validate_only);
         self.read(|| async move {
             let connection = self.client.connection(broker).await?;
-            let version = connection.negotiate_for::<UpdateFeaturesRequest>(i16::MAX)?;
+            let version = connection.version_of::<UpdateFeaturesRequest>(i16::MAX)?;
             // Version 0 cannot validate without changing.
             if version == 0 {
                 return Err(connection.lacks(Api::UpdateFeatures));
             }
-            let response = connection.request(version, request).await?;
+            let response = connection.call(version, request).await?;
             let subject = || "the feature levels".to_owned();
-            CallError::check(response.error_code, subject, text(&response.error_message))?;
+            ClientError::check(response.error_code, subject, text(&response.error_message))?;
             for result in &response.results {
                 let subject = || format!("feature {}", result.feature.as_str());
-                CallError::check(result.error_code, subject, text(&result.error_message))?;
+                ClientError::check(result.error_code, subject, text(&result.error_message))?;
             }
             Ok(())
         })
         .await
-        .map_err(ClientError::from)
     }
 }

@@ -7,8 +7,7 @@ use ringlog_base::types::NodeId;
 
 use super::admin::Admin;
 use super::cluster_view::BrokerAddress;
-use super::error::CallError;
-use super::released::ClientError;
+use super::error::ClientError;
 
 /// The address that `metrics.listener` is bound to, or an empty value. It is not a setting, so
 /// DescribeConfigs returns it only to a request that names it.
@@ -32,11 +31,11 @@ impl Admin {
             .with_configuration_keys(Some(keys.to_vec()));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
         let connection = self.client.open_address(address).await?;
-        let version = connection.negotiate_for::<DescribeConfigsRequest>(i16::MAX)?;
+        let version = connection.version_of::<DescribeConfigsRequest>(i16::MAX)?;
         let mut entries = Vec::new();
-        for result in connection.request(version, &request).await?.results {
+        for result in connection.call(version, &request).await?.results {
             let subject = || "DescribeConfigs request".to_owned();
-            CallError::check(result.error_code, subject, result.error_message.as_deref())?;
+            ClientError::check(result.error_code, subject, result.error_message.as_deref())?;
             entries.extend(result.configs);
         }
         let entry = keys

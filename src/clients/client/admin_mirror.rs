@@ -14,8 +14,7 @@ use serde::de::DeserializeOwned;
 
 use super::admin::{Admin, millis};
 use super::admin_cluster::text;
-use super::error::CallError;
-use super::released::ClientError;
+use super::error::ClientError;
 
 /// The outcome of [`Admin::promote_mirror`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,12 +56,12 @@ impl Admin {
         let views = self.read(|| async move {
             let response = self.call_controller(request).await?;
             let subject = || "the cluster's mirrors".into();
-            CallError::check(response.error_code, subject, text(&response.error_message))?;
+            ClientError::check(response.error_code, subject, text(&response.error_message))?;
             Ok(TAG
                 .read(&response.unknown_tagged_fields)
                 .and_then(Result::ok))
         });
-        Ok(views.await?)
+        views.await
     }
 
     /// Creates a mirror; the source must be reachable. If the mirror exists with the same source
@@ -98,7 +97,26 @@ impl Admin {
         name: &str,
         action: MirrorAction,
     ) -> Result<Vec<String>, ClientError> {
-        Ok(self.command_mirror(name, action).await?)
+        let command = MirrorCommand {
+            name: name.to_owned(),
+            action,
+        };
+        let request = &AlterPartitionReassignmentsRequest::default()
+            .with_timeout_ms(millis(self.client.options().request_timeout))
+            .with_unknown_tagged_fields(TAG.write(&MirrorUpdate::Command(command)));
+        self.read(|| async move {
+            let response = self.call_controller(request).await?;
+            let subject = || format!("mirror `{name}`");
+            ClientError::check(response.error_code, subject, text(&response.error_message))?;
+            if let Some(notes) = TAG.read::<Vec<String>>(&response.unknown_tagged_fields) {
+                // Most commands return `null`.
+                return Ok(notes.unwrap_or_default());
+            }
+            let message = Some("the destination must run Ringlog 0.4.0 or later");
+            ClientError::check(KafkaErrorCode::UNSUPPORTED_VERSION.code(), subject, message)
+                .map(|()| Vec::new())
+        })
+        .await
     }
 
     /// Starts to make a mirror's topics writable, which cannot be undone. Unless `is_forced`, the
@@ -119,50 +137,23 @@ impl Admin {
         name: &str,
         action: MirrorAction,
     ) -> Result<MirrorPromotion, ClientError> {
-        match self.command_mirror(name, action).await {
+        match self.change_mirror(name, action).await {
             Ok(_) => Ok(MirrorPromotion::Started),
-            Err(CallError::Broker {
+            Err(ClientError::Broker {
                 code: KafkaErrorCode::OPERATION_NOT_ATTEMPTED,
                 message: Some(reason),
                 ..
             }) => Ok(MirrorPromotion::NotReady(reason.to_string())),
-            Err(error) => Err(error.into()),
+            Err(error) => Err(error),
         }
     }
 
     /// Removes a mirror that is promoted or has no topics. Returns false if it does not exist.
     pub async fn delete_mirror(&self, name: &str) -> Result<bool, ClientError> {
-        match self.command_mirror(name, MirrorAction::Delete).await {
+        match self.change_mirror(name, MirrorAction::Delete).await {
             Ok(_) => Ok(true),
             Err(it) if it.broker_code() == Some(KafkaErrorCode::RESOURCE_NOT_FOUND) => Ok(false),
-            Err(error) => Err(error.into()),
+            Err(error) => Err(error),
         }
-    }
-
-    async fn command_mirror(
-        &self,
-        name: &str,
-        action: MirrorAction,
-    ) -> Result<Vec<String>, CallError> {
-        let command = MirrorCommand {
-            name: name.to_owned(),
-            action,
-        };
-        let request = &AlterPartitionReassignmentsRequest::default()
-            .with_timeout_ms(millis(self.client.options().request_timeout))
-            .with_unknown_tagged_fields(TAG.write(&MirrorUpdate::Command(command)));
-        self.read(|| async move {
-            let response = self.call_controller(request).await?;
-            let subject = || format!("mirror `{name}`");
-            CallError::check(response.error_code, subject, text(&response.error_message))?;
-            if let Some(notes) = TAG.read::<Vec<String>>(&response.unknown_tagged_fields) {
-                // Most commands return `null`.
-                return Ok(notes.unwrap_or_default());
-            }
-            let message = Some("the destination must run Ringlog 0.4.0 or later");
-            CallError::check(KafkaErrorCode::UNSUPPORTED_VERSION.code(), subject, message)
-                .map(|()| Vec::new())
-        })
-        .await
     }
 }

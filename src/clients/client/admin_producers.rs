@@ -7,8 +7,7 @@ use ringlog_base::protocol::messages::describe_producers_response::ProducerState
 use ringlog_base::types::{KafkaErrorCode, Offset, PartitionIndex};
 
 use super::admin::{Admin, leader_of, topic_name};
-use super::error::CallError;
-use super::released::ClientError;
+use super::error::ClientError;
 
 /// A producer's state on a partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,19 +42,19 @@ impl Admin {
             .read(|| async move {
                 let leader = leader_of(&self.client.view(), topic, partition)?;
                 let connection = self.client.connection(leader).await?;
-                let version = connection.negotiate(Api::DescribeProducers, i16::MAX)?;
-                let response = connection.request(version, request).await?;
+                let version = connection.version(Api::DescribeProducers, i16::MAX)?;
+                let response = connection.call(version, request).await?;
                 let mut partitions = response
                     .topics
                     .into_iter()
                     .flat_map(|topic| topic.partitions);
-                let described = partitions.next().ok_or_else(|| CallError::Broker {
+                let described = partitions.next().ok_or_else(|| ClientError::Broker {
                     subject: subject().into(),
                     code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
                     message: Some("the broker's response omits this partition".into()),
                 })?;
                 let message = described.error_message.as_deref();
-                CallError::check(described.error_code, subject, message)?;
+                ClientError::check(described.error_code, subject, message)?;
                 Ok(described)
             })
             .await?;

@@ -14,8 +14,7 @@ use ringlog_base::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicPartition
 
 use super::admin::{Admin, millis, topic_name};
 use super::admin_cluster::{has_changed, text};
-use super::error::CallError;
-use super::released::ClientError;
+use super::error::ClientError;
 
 /// Which replica an election may choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +82,7 @@ impl Admin {
         let response = self
             .read(|| async move {
                 let response = self.call_controller(request).await?;
-                CallError::check(response.error_code, || "ElectLeaders request".into(), None)?;
+                ClientError::check(response.error_code, || "ElectLeaders request".into(), None)?;
                 Ok(response)
             })
             .await?;
@@ -94,7 +93,7 @@ impl Admin {
                 let (code, not_needed) = (result.error_code, KafkaErrorCode::ELECTION_NOT_NEEDED);
                 let change =
                     has_changed(code, not_needed, || key.to_string(), &result.error_message);
-                changes.insert(key, change.map_err(ClientError::from));
+                changes.insert(key, change);
             }
         }
         Ok(changes)
@@ -126,7 +125,7 @@ impl Admin {
             .read(|| async move {
                 let response = self.call_controller(request).await?;
                 let subject = || "AlterPartitionReassignments request".into();
-                CallError::check(response.error_code, subject, text(&response.error_message))?;
+                ClientError::check(response.error_code, subject, text(&response.error_message))?;
                 Ok(response)
             })
             .await?;
@@ -140,7 +139,7 @@ impl Admin {
                 );
                 let change =
                     has_changed(code, not_needed, || key.to_string(), &result.error_message);
-                changes.insert(key, change.map_err(ClientError::from));
+                changes.insert(key, change);
             }
         }
         Ok(changes)
@@ -157,7 +156,7 @@ impl Admin {
             .read(|| async move {
                 let response = self.call_controller(request).await?;
                 let subject = || "ListPartitionReassignments request".into();
-                CallError::check(response.error_code, subject, text(&response.error_message))?;
+                ClientError::check(response.error_code, subject, text(&response.error_message))?;
                 Ok(response)
             })
             .await?;

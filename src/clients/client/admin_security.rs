@@ -18,8 +18,7 @@ pub use self::acl_types::{
 pub use self::quotas::{ClientQuota, QuotaEntity, QuotaFilter, QuotaName};
 pub use self::scram::{ScramCredentialInfo, ScramMechanism, ScramUser};
 use super::admin_cluster::text;
-use super::error::CallError;
-use super::released::ClientError;
+use super::error::ClientError;
 
 /// An error of an ACL, SCRAM or quota call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,12 +50,6 @@ pub enum SecurityAdminError {
     },
     #[error(transparent)]
     Client(#[from] ClientError),
-}
-
-impl From<CallError> for SecurityAdminError {
-    fn from(error: CallError) -> SecurityAdminError {
-        SecurityAdminError::Client(error.into())
-    }
 }
 
 fn after_colon(message: &Option<String>) -> String {

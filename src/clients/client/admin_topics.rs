@@ -13,8 +13,20 @@ use ringlog_base::types::{KafkaErrorCode, NodeId, Offset, TopicId, TopicPartitio
 use super::admin::{
     Admin, DELETE_TOPICS_STATES_FROM, TopicResult, check_controller, in_order, millis, topic_name,
 };
-use super::error::CallError;
-use super::released::{ClientError, LogDirView};
+use super::error::ClientError;
+
+/// A log directory of a broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogDirView {
+    pub path: String,
+    /// KAFKA_STORAGE_ERROR when it is offline; then nothing else is known of it.
+    pub error: KafkaErrorCode,
+    /// The size of its file system; `None` from a broker older than DescribeLogDirs version 4.
+    pub total_bytes: Option<u64>,
+    /// The free space that the broker can use.
+    pub usable_bytes: Option<u64>,
+    pub replicas: BTreeMap<TopicPartition, ReplicaView>,
+}
 
 /// A partition's log in a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +57,7 @@ impl Admin {
         &self,
         topics: &[(&str, i32)],
         validate_only: bool,
-    ) -> Result<Vec<TopicResult>, CallError> {
+    ) -> Result<Vec<TopicResult>, ClientError> {
         let wanted = topics.iter().map(|(name, count)| {
             CreatePartitionsTopic::default()
                 .with_name(topic_name(name))
@@ -60,8 +72,8 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.negotiate(Api::CreatePartitions, i16::MAX)?;
-                let response = connection.request(version, request).await?;
+                let version = connection.version(Api::CreatePartitions, i16::MAX)?;
+                let response = connection.call(version, request).await?;
                 let codes = response.results.iter().map(|topic| topic.error_code);
                 check_controller("CreatePartitions request", codes)?;
                 Ok(response)
@@ -98,7 +110,7 @@ impl Admin {
     async fn send_delete_topics_by_id(
         &self,
         topic_ids: &[TopicId],
-    ) -> Result<Vec<TopicResult>, CallError> {
+    ) -> Result<Vec<TopicResult>, ClientError> {
         let states = topic_ids.iter().map(|&topic_id| {
             DeleteTopicState::default()
                 .with_name(None)
@@ -111,11 +123,11 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.negotiate(Api::DeleteTopics, i16::MAX)?;
+                let version = connection.version(Api::DeleteTopics, i16::MAX)?;
                 if version < DELETE_TOPICS_STATES_FROM {
                     return Err(connection.lacks(Api::DeleteTopics));
                 }
-                let response = connection.request(version, request).await?;
+                let response = connection.call(version, request).await?;
                 let codes = response.responses.iter().map(|topic| topic.error_code);
                 check_controller("DeleteTopics request", codes)?;
                 Ok(response)
@@ -124,14 +136,14 @@ impl Admin {
         let answers = response.responses.into_iter().map(|topic| {
             let topic_id = from_uuid(topic.topic_id);
             let name = topic.name.map(|name| name.0.to_string());
-            let checked = CallError::check(
+            let checked = ClientError::check(
                 topic.error_code,
                 || format!("topic ID {topic_id}"),
                 topic.error_message.as_deref(),
             );
             let result = TopicResult {
                 name: name.unwrap_or_else(|| topic_id.to_string()),
-                result: checked.map(|()| topic_id).map_err(ClientError::from),
+                result: checked.map(|()| topic_id),
             };
             (topic_id.to_string(), result)
         });
@@ -185,17 +197,17 @@ impl Admin {
         &self,
         broker: NodeId,
         with_replicas: bool,
-    ) -> Result<Vec<DescribeLogDirsResult>, CallError> {
+    ) -> Result<Vec<DescribeLogDirsResult>, ClientError> {
         let request =
             DescribeLogDirsRequest::default().with_topics((!with_replicas).then(Vec::new));
         let request = &request;
         let response = self
             .read(|| async move {
                 let connection = self.client.connection(broker).await?;
-                let version = connection.negotiate_for::<DescribeLogDirsRequest>(i16::MAX)?;
-                let response = connection.request(version, request).await?;
+                let version = connection.version_of::<DescribeLogDirsRequest>(i16::MAX)?;
+                let response = connection.call(version, request).await?;
                 let subject = || format!("log directories of broker {broker}");
-                CallError::check(response.error_code, subject, None)?;
+                ClientError::check(response.error_code, subject, None)?;
                 Ok(response)
             })
             .await?;
@@ -219,7 +231,7 @@ fn log_dir_view(result: &DescribeLogDirsResult) -> LogDirView {
     }
     LogDirView {
         path: result.log_dir.to_string(),
-        error: KafkaErrorCode::from_code(result.error_code).into(),
+        error: KafkaErrorCode::from_code(result.error_code),
         total_bytes: u64::try_from(result.total_bytes).ok(),
         usable_bytes: u64::try_from(result.usable_bytes).ok(),
         replicas,

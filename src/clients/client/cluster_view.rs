@@ -8,9 +8,9 @@ use std::sync::Arc;
 use ringlog_base::protocol::from_uuid;
 use ringlog_base::protocol::messages::metadata_response::MetadataResponseTopic;
 use ringlog_base::protocol::messages::{MetadataResponse, ProduceResponse};
-use ringlog_base::types::{KafkaErrorCode, NodeId, PartitionIndex};
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId};
 
-use super::released::{ClientError, PartitionView, TopicView};
+use super::error::ClientError;
 
 const DEFAULT_PORT: u16 = 9092;
 
@@ -144,6 +144,30 @@ impl ClusterView {
     }
 }
 
+/// A topic.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TopicView {
+    pub name: Arc<str>,
+    /// [`TopicId::ZERO`] from a broker older than Metadata version 10.
+    pub topic_id: TopicId,
+    pub is_internal: bool,
+    /// Why the topic cannot be used; [`KafkaErrorCode::NONE`] when it can.
+    pub error: KafkaErrorCode,
+    /// By index, without gaps; empty when there is an error.
+    pub partitions: Vec<PartitionView>,
+}
+
+/// A partition.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PartitionView {
+    pub partition: PartitionIndex,
+    pub error: KafkaErrorCode,
+    pub leader: Option<NodeId>,
+    pub leader_epoch: LeaderEpoch,
+    pub replicas: Vec<NodeId>,
+    pub isr: Vec<NodeId>,
+}
+
 impl TopicView {
     fn from_response(
         name: &str,
@@ -157,7 +181,7 @@ impl TopicView {
             .iter()
             .map(|partition| PartitionView {
                 partition: partition.partition_index,
-                error: KafkaErrorCode::from_code(partition.error_code).into(),
+                error: KafkaErrorCode::from_code(partition.error_code),
                 leader: node(partition.leader_id.0),
                 leader_epoch: partition.leader_epoch,
                 replicas: partition.replica_nodes.iter().map(|id| id.0).collect(),
@@ -186,7 +210,7 @@ impl TopicView {
             name: known.map_or_else(|| name.into(), |known| Arc::clone(&known.name)),
             topic_id,
             is_internal: topic.is_internal,
-            error: error.into(),
+            error,
             partitions,
         }
     }

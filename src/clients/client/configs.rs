@@ -12,8 +12,7 @@ use ringlog_settings::config::ConfigSource;
 
 use super::admin::Admin;
 use super::connection::Connection;
-use super::error::CallError;
-use super::released::ClientError;
+use super::error::ClientError;
 
 /// A resource that has settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,16 +156,16 @@ impl Admin {
         let response = self
             .read(|| async move {
                 let connection = self.connection_for(target).await?;
-                let version = connection.negotiate(Api::DescribeConfigs, i16::MAX)?;
+                let version = connection.version(Api::DescribeConfigs, i16::MAX)?;
                 let mut request = request.clone();
                 request.include_documentation = version >= 3;
-                connection.request(version, &request).await
+                connection.call(version, &request).await
             })
             .await?;
         let mut entries = Vec::new();
         for result in response.results {
             let message = result.error_message.as_deref();
-            CallError::check(result.error_code, || target.to_string(), message)?;
+            ClientError::check(result.error_code, || target.to_string(), message)?;
             entries.extend(result.configs.into_iter().map(entry));
         }
         entries.sort_by(|a, b| a.name.cmp(&b.name));
@@ -221,19 +220,19 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.connection_for(target).await?;
-                let version = connection.negotiate(Api::IncrementalAlterConfigs, i16::MAX)?;
-                connection.request(version, request).await
+                let version = connection.version(Api::IncrementalAlterConfigs, i16::MAX)?;
+                connection.call(version, request).await
             })
             .await?;
         for result in response.responses {
             let message = result.error_message.as_deref();
-            CallError::check(result.error_code, || target.to_string(), message)?;
+            ClientError::check(result.error_code, || target.to_string(), message)?;
         }
         Ok(())
     }
 
     /// Only a broker itself can serve its own settings; any broker serves the other resources.
-    async fn connection_for(&self, target: &AnyTarget) -> Result<Connection, CallError> {
+    async fn connection_for(&self, target: &AnyTarget) -> Result<Connection, ClientError> {
         match target {
             AnyTarget::Base(ConfigTarget::Broker(id)) => self.client.connection(*id).await,
             _ => self.controller().await,

@@ -20,7 +20,7 @@ use kafka_protocol::protocol::Request;
 use ringlog_base::protocol::layout::Versions;
 use ringlog_base::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use ringlog_base::protocol::{
-    Api, ApiKey, FRAME_PREFIX_SIZE, StrBytes, Unencodable, decode_response, encode_request_frame,
+    Api, FRAME_PREFIX_SIZE, StrBytes, Unencodable, decode_response, encode_request_frame,
     leading_throttle_time_ms, response_correlation_id, response_frame_size,
 };
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
@@ -32,9 +32,8 @@ use ringlog_runtime::io::{
 use self::authentication::{HANDSHAKE_VERSION, Session};
 use self::upgrade::Upgrade;
 use super::cluster_view::BrokerAddress;
-use super::error::CallError;
+use super::error::ClientError;
 use super::options::ClientOptions;
-use super::released::ClientError;
 use super::security::ClientSecurity;
 use super::throttle;
 
@@ -65,7 +64,7 @@ struct Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.shared.end(CallError::Closed);
+        self.shared.end(ClientError::Closed);
     }
 }
 
@@ -102,7 +101,7 @@ struct State {
     is_watched: bool,
     /// The end of the broker's throttle time. No request is written before it.
     throttled_until: Monotonic,
-    ended: Option<CallError>,
+    ended: Option<ClientError>,
 }
 
 struct Outgoing {
@@ -116,7 +115,7 @@ struct InFlight {
     api: Api,
     timeout: Duration,
     deadline: Monotonic,
-    answer: OneshotSender<Result<Bytes, CallError>>,
+    answer: OneshotSender<Result<Bytes, ClientError>>,
     _slot: Option<Permit>,
 }
 
@@ -142,19 +141,19 @@ impl Connection {
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Connection, ClientError> {
-        Ok(Connection::establish(reactor, address, options, security).await?)
+        Connection::establish(reactor, address, options, security).await
     }
 
-    /// As [`Connection::open_with`], for use inside the client.
-    pub(super) fn establish<'a>(
+    /// Boxes the handshake, so that the futures of its callers stay small.
+    fn establish<'a>(
         reactor: &'a Reactor,
         address: &'a BrokerAddress,
         options: &'a ClientOptions,
         security: &'a ClientSecurity,
-    ) -> Boxed<'a, Result<Connection, CallError>> {
+    ) -> Boxed<'a, Result<Connection, ClientError>> {
         Box::pin(async move {
             let peer: Arc<str> = address.to_string().into();
-            let failed = |reason: std::io::Error| CallError::Connection {
+            let failed = |reason: std::io::Error| ClientError::Connection {
                 peer: Arc::clone(&peer),
                 reason: reason.to_string().into(),
             };
@@ -187,9 +186,9 @@ impl Connection {
         address: &BrokerAddress,
         options: &ClientOptions,
         security: &ClientSecurity,
-    ) -> Result<Connection, CallError> {
+    ) -> Result<Connection, ClientError> {
         let peer: Arc<str> = address.to_string().into();
-        let (reader, writer, closer) = stream.split().map_err(|error| CallError::Connection {
+        let (reader, writer, closer) = stream.split().map_err(|error| ClientError::Connection {
             peer: Arc::clone(&peer),
             reason: error.to_string().into(),
         })?;
@@ -246,11 +245,11 @@ impl Connection {
         Ok(connection)
     }
 
-    async fn authenticate(&self) -> Result<(), CallError> {
-        let handshake = self.api_version(Api::SaslHandshake, HANDSHAKE_VERSION);
-        match (handshake, self.api_version(Api::SaslAuthenticate, i16::MAX)) {
+    async fn authenticate(&self) -> Result<(), ClientError> {
+        let handshake = self.version(Api::SaslHandshake, HANDSHAKE_VERSION);
+        match (handshake, self.version(Api::SaslAuthenticate, i16::MAX)) {
             (Ok(HANDSHAKE_VERSION), Ok(version)) => self.handle.shared.authenticate(version).await,
-            _ => Err(CallError::authentication(
+            _ => Err(ClientError::authentication(
                 &self.peer(),
                 "the broker does not support SaslAuthenticate; upgrade it, or set \
                  security.protocol to PLAINTEXT or SSL",
@@ -265,11 +264,6 @@ impl Connection {
 
     /// Returns why the connection has ended, or `None` while it is open.
     pub fn ended(&self) -> Option<ClientError> {
-        self.end_reason().map(ClientError::from)
-    }
-
-    /// As [`Connection::ended`], for use inside the client.
-    pub(super) fn end_reason(&self) -> Option<CallError> {
         self.handle.shared.state.borrow().ended.clone()
     }
 
@@ -284,23 +278,13 @@ impl Connection {
         self.handle.features_epoch
     }
 
-    /// [`Connection::api_version`] for an [`ApiKey`].
-    pub fn version(&self, api: ApiKey, max: i16) -> Result<i16, ClientError> {
-        self.api_version(api.into(), max)
-    }
-
     /// Returns the newest version of `api` that both sides support and that is at most `max`.
     /// The types in [`messages`](ringlog_base::protocol::messages) can encode it.
-    pub fn api_version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
-        Ok(self.negotiate(api, max)?)
-    }
-
-    /// As [`Connection::api_version`], for use inside the client.
-    pub(super) fn negotiate(&self, api: Api, max: i16) -> Result<i16, CallError> {
+    pub fn version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
         self.common_version(api, max.min(api.row().decoded.max))
     }
 
-    fn common_version(&self, api: Api, max: i16) -> Result<i16, CallError> {
+    fn common_version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
         let ours = api.row().served;
         let theirs = self.handle.versions.iter().find(|(key, _)| *key == api);
         let newest = theirs.map(|(_, theirs)| {
@@ -313,17 +297,15 @@ impl Connection {
     /// Returns the newest version of request `R` that both sides support, up to `max`.
     #[doc(hidden)]
     pub fn version_of<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
-        Ok(self.negotiate_for::<R>(max)?)
-    }
-
-    /// As [`Connection::version_of`], for use inside the client.
-    pub(super) fn negotiate_for<R: Request>(&self, max: i16) -> Result<i16, CallError> {
         self.common_version(Api::of::<R>(), max.min(R::VERSIONS.max))
     }
 
     /// Returns the error for a broker that has no version of `api` that can express the request.
-    pub(super) fn lacks(&self, api: Api) -> CallError {
-        CallError::unsupported_api(self.peer(), api)
+    pub(super) fn lacks(&self, api: Api) -> ClientError {
+        ClientError::UnsupportedApi {
+            peer: self.peer(),
+            api,
+        }
     }
 
     /// Sends a request and waits for its response, within `request.timeout.ms`. Waits for a free
@@ -333,16 +315,7 @@ impl Connection {
         version: i16,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        Ok(self.request(version, request).await?)
-    }
-
-    /// As [`Connection::call`], for use inside the client.
-    pub(super) async fn request<R: Request>(
-        &self,
-        version: i16,
-        request: &R,
-    ) -> Result<R::Response, CallError> {
-        self.request_within(version, request, self.handle.shared.request_timeout)
+        self.call_within(version, request, self.handle.shared.request_timeout)
             .await
     }
 
@@ -353,16 +326,6 @@ impl Connection {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, ClientError> {
-        Ok(self.request_within(version, request, timeout).await?)
-    }
-
-    /// As [`Connection::call_within`], for use inside the client.
-    pub(super) async fn request_within<R: Request>(
-        &self,
-        version: i16,
-        request: &R,
-        timeout: Duration,
-    ) -> Result<R::Response, CallError> {
         let shared = &self.handle.shared;
         let slot = shared.slots.acquire(1).await;
         let api = Api::of::<R>();
@@ -378,7 +341,7 @@ impl Connection {
         &self,
         version: i16,
         frame: Bytes,
-    ) -> Result<R::Response, CallError> {
+    ) -> Result<R::Response, ClientError> {
         self.handle.shared.decode::<R>(version, frame)
     }
 
@@ -406,7 +369,7 @@ impl Connection {
         api: Api,
         timeout: Duration,
         encode: Encode<'_>,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<Answer, ClientError> {
         self.handle.shared.send(slot, api, timeout, encode)
     }
 
@@ -414,7 +377,7 @@ impl Connection {
     pub(super) fn send_unanswered(
         &self,
         encode: Encode<'_>,
-    ) -> Result<OneshotReceiver<()>, CallError> {
+    ) -> Result<OneshotReceiver<()>, ClientError> {
         let shared = &self.handle.shared;
         let (sender, receiver) = oneshot();
         shared.enqueue(encode, |_| None, Some(sender))?;
@@ -430,14 +393,14 @@ impl Connection {
             Some(written) => written.is_some(),
             None => {
                 let ms = timeout.as_millis();
-                self.end(shared.broken(format_args!("the broker read no request for {ms} ms")));
+                self.close(shared.broken(format_args!("the broker read no request for {ms} ms")));
                 false
             }
         }
     }
 
     /// Ends the connection for every clone; what is in flight fails with `reason`.
-    pub(super) fn end(&self, reason: CallError) {
+    pub fn close(&self, reason: ClientError) {
         self.handle.shared.end(reason);
     }
 }
@@ -452,7 +415,7 @@ impl Shared {
         api: Api,
         timeout: Duration,
         encode: Encode<'_>,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<Answer, ClientError> {
         let (sender, receiver) = oneshot();
         let deadline = self.throttled_until().unwrap_or(self.reactor.now()) + timeout;
         let in_flight = |correlation_id| {
@@ -485,14 +448,14 @@ impl Shared {
         encode: Encode<'_>,
         in_flight: impl FnOnce(i32) -> Option<InFlight>,
         written: Option<OneshotSender<()>>,
-    ) -> Result<(), CallError> {
+    ) -> Result<(), ClientError> {
         let mut state = self.state.borrow_mut();
         if let Some(error) = &state.ended {
             return Err(error.clone());
         }
         let correlation_id = state.next_correlation_id;
         let pieces = encode(correlation_id, &self.client_id)
-            .map_err(|error| CallError::Invalid(error.to_string().into()))?;
+            .map_err(|error| ClientError::Invalid(error.to_string().into()))?;
         state.next_correlation_id = correlation_id.wrapping_add(1);
         let in_flight = in_flight(correlation_id);
         state.unwritten_count += usize::from(in_flight.is_some());
@@ -503,13 +466,13 @@ impl Shared {
         Ok(())
     }
 
-    fn decode<R: Request>(&self, version: i16, frame: Bytes) -> Result<R::Response, CallError> {
+    fn decode<R: Request>(&self, version: i16, frame: Bytes) -> Result<R::Response, ClientError> {
         let api = Api::of::<R>();
         if let Some(throttle_time_ms) = leading_throttle_time_ms(api, version, &frame) {
             self.throttle(api, version, throttle_time_ms);
         }
         decode_response::<R>(version, frame).map_err(|fault| {
-            let error = CallError::malformed(Arc::clone(&self.peer), api, &fault.to_string());
+            let error = ClientError::malformed(Arc::clone(&self.peer), api, &fault.to_string());
             self.end(error.clone());
             error
         })
@@ -536,15 +499,15 @@ impl Shared {
         (until != Monotonic::default() && until > self.reactor.now()).then_some(until)
     }
 
-    fn broken(&self, reason: impl ToString) -> CallError {
-        CallError::Connection {
+    fn broken(&self, reason: impl ToString) -> ClientError {
+        ClientError::Connection {
             peer: Arc::clone(&self.peer),
             reason: reason.to_string().into(),
         }
     }
 
     /// Ends the connection once; everything in flight fails with the first reason.
-    fn end(&self, reason: CallError) {
+    fn end(&self, reason: ClientError) {
         let mut state = self.state.borrow_mut();
         if state.ended.is_some() {
             return;
@@ -565,7 +528,7 @@ impl Shared {
 
     /// Hands the whole frames at the start of `buffer` to the requests that wait for them.
     /// Returns how many bytes the next frame still lacks (0: its size is not known yet).
-    fn deliver(&self, buffer: &mut BytesMut) -> Result<usize, CallError> {
+    fn deliver(&self, buffer: &mut BytesMut) -> Result<usize, ClientError> {
         while let Some(prefix) = buffer.first_chunk::<FRAME_PREFIX_SIZE>() {
             let size = response_frame_size(*prefix, RESPONSE_SIZE_MAX)
                 .map_err(|error| self.detect_tls(*prefix).unwrap_or(self.broken(error)))?;
@@ -601,15 +564,15 @@ impl Shared {
 
 /// The pending response to one request, still encoded.
 pub(super) struct Answer {
-    receiver: OneshotReceiver<Result<Bytes, CallError>>,
+    receiver: OneshotReceiver<Result<Bytes, ClientError>>,
 }
 
 impl Future for Answer {
-    type Output = Result<Bytes, CallError>;
+    type Output = Result<Bytes, ClientError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let answer = Pin::new(&mut self.receiver).poll(cx);
-        answer.map(|answer| answer.unwrap_or(Err(CallError::Closed)))
+        answer.map(|answer| answer.unwrap_or(Err(ClientError::Closed)))
     }
 }
 
@@ -697,14 +660,14 @@ async fn watch_deadlines(shared: Rc<Shared>) {
         // broker cannot detect the duplicate.
         shared.closer.abort();
         let peer = Arc::clone(&shared.peer);
-        shared.end(CallError::request_timeout(peer, api, timeout));
+        shared.end(ClientError::RequestTimeout { peer, api, timeout });
         return;
     }
 }
 
 /// Requests the broker's API versions with the client's newest ApiVersions version. If the broker
 /// rejects that, retries with the version that it names (KIP-511).
-async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, CallError> {
+async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, ClientError> {
     let api = Api::ApiVersions;
     let mut version = api.row().decoded.max;
     let (answer_version, frame) = loop {
@@ -720,7 +683,7 @@ async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, CallError
         }
         if version == 0 {
             let peer = Arc::clone(&shared.peer);
-            return Err(CallError::unsupported_api(peer, api));
+            return Err(ClientError::UnsupportedApi { peer, api });
         }
         // The rejection is encoded in version 0, whatever version was requested.
         let refusal = shared.decode::<ApiVersionsRequest>(0, frame)?;
@@ -731,12 +694,12 @@ async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, CallError
         version = known.map_or(0, |known| known.max_version.clamp(0, version - 1));
     };
     let response = shared.decode::<ApiVersionsRequest>(answer_version, frame)?;
-    CallError::check(response.error_code, || format!("{}", shared.peer), None)?;
+    ClientError::check(response.error_code, || format!("{}", shared.peer), None)?;
     shared.throttle(api, answer_version, response.throttle_time_ms);
     Ok(response)
 }
 
-async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, CallError> {
+async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, ClientError> {
     let mut request = ApiVersionsRequest::default();
     if version >= 3 {
         request.client_software_name = StrBytes::from_static_str("ringlog");

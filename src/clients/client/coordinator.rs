@@ -25,7 +25,7 @@ use ringlog_runtime::io::Semaphore;
 
 use super::cluster_view::BrokerAddress;
 use super::connection::Connection;
-use super::error::CallError;
+use super::error::ClientError;
 use super::routing::Client;
 
 /// The first version of FindCoordinator that takes a list of keys (KIP-699).
@@ -111,7 +111,7 @@ impl Coordinator {
     }
 
     /// Finds the coordinator and connects to it, retrying for up to `default.api.timeout.ms`.
-    pub(super) async fn find(&self) -> Result<Link, CallError> {
+    pub(super) async fn find(&self) -> Result<Link, ClientError> {
         self.retry(|| self.link()).await
     }
 
@@ -121,7 +121,7 @@ impl Coordinator {
     pub(super) async fn call<R: GroupRequest>(
         &self,
         build: impl Fn(i16) -> R,
-    ) -> Result<R::Response, CallError> {
+    ) -> Result<R::Response, ClientError> {
         let timeout = self.inner.client.options().request_timeout;
         self.call_within(timeout, build).await
     }
@@ -131,7 +131,7 @@ impl Coordinator {
         &self,
         timeout: Duration,
         build: impl Fn(i16) -> R,
-    ) -> Result<R::Response, CallError> {
+    ) -> Result<R::Response, ClientError> {
         self.retry(|| self.call_once(timeout, &build)).await
     }
 
@@ -141,7 +141,7 @@ impl Coordinator {
         &self,
         timeout: Duration,
         build: impl FnOnce(i16) -> R,
-    ) -> Result<R::Response, CallError> {
+    ) -> Result<R::Response, ClientError> {
         self.call_once_up_to(i16::MAX, timeout, build).await
     }
 
@@ -151,20 +151,18 @@ impl Coordinator {
         version_max: i16,
         timeout: Duration,
         build: impl FnOnce(i16) -> R,
-    ) -> Result<R::Response, CallError> {
+    ) -> Result<R::Response, ClientError> {
         let connection = self.link().await?.connection;
-        let version = connection.negotiate_for::<R>(version_max)?;
+        let version = connection.version_of::<R>(version_max)?;
         let request = build(version);
-        let response = connection
-            .request_within(version, &request, timeout)
-            .await?;
+        let response = connection.call_within(version, &request, timeout).await?;
         let is_about_coordinator =
             |code: &i16| COORDINATOR_ERRORS.iter().any(|it| it.code() == *code);
         let code = R::error_codes(&response).find(is_about_coordinator);
         if code.is_some_and(|code| code != KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.code()) {
             self.forget();
         }
-        CallError::check(code.unwrap_or(0), || self.subject(), None)?;
+        ClientError::check(code.unwrap_or(0), || self.subject(), None)?;
         Ok(response)
     }
 
@@ -174,10 +172,10 @@ impl Coordinator {
         self.inner.known.take();
     }
 
-    async fn link(&self) -> Result<Link, CallError> {
+    async fn link(&self) -> Result<Link, ClientError> {
         let _permit = self.inner.lookup.acquire(1).await;
         let known = self.inner.known.borrow().clone();
-        if let Some(link) = known.filter(|link| link.connection.end_reason().is_none()) {
+        if let Some(link) = known.filter(|link| link.connection.ended().is_none()) {
             return Ok(link);
         }
         let client = &self.inner.client;
@@ -196,24 +194,24 @@ impl Coordinator {
         Ok(link)
     }
 
-    async fn look_up(&self) -> Result<(NodeId, BrokerAddress), CallError> {
+    async fn look_up(&self) -> Result<(NodeId, BrokerAddress), ClientError> {
         let connection = self.inner.client.any_connection().await?;
-        let version = connection.negotiate_for::<FindCoordinatorRequest>(i16::MAX)?;
+        let version = connection.version_of::<FindCoordinatorRequest>(i16::MAX)?;
         let key = self.inner.key.clone();
         let request = match version >= BATCHED_LOOKUP_FROM {
             true => FindCoordinatorRequest::default().with_coordinator_keys(vec![key]),
             false => FindCoordinatorRequest::default().with_key(key),
         };
         let request = request.with_key_type(self.inner.key_type as i8);
-        let mut found = connection.request(version, &request).await?;
+        let mut found = connection.call(version, &request).await?;
         if let Some(entry) = found.coordinators.pop() {
             (found.error_code, found.error_message) = (entry.error_code, entry.error_message);
             (found.node_id, found.host, found.port) = (entry.node_id, entry.host, entry.port);
         }
         let message = found.error_message.as_deref().filter(|it| !it.is_empty());
-        CallError::check(found.error_code, || self.subject(), message)?;
+        ClientError::check(found.error_code, || self.subject(), message)?;
         let port = u16::try_from(found.port).ok().filter(|port| *port != 0);
-        let port = port.ok_or_else(|| CallError::Broker {
+        let port = port.ok_or_else(|| ClientError::Broker {
             subject: self.subject().into(),
             code: KafkaErrorCode::COORDINATOR_NOT_AVAILABLE,
             message: Some("the FindCoordinator response has no valid address".into()),
@@ -222,10 +220,10 @@ impl Coordinator {
         Ok((found.node_id.0, BrokerAddress { host, port }))
     }
 
-    async fn retry<T, F: Future<Output = Result<T, CallError>>>(
+    async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         attempt: impl Fn() -> F,
-    ) -> Result<T, CallError> {
+    ) -> Result<T, ClientError> {
         let client = &self.inner.client;
         let reactor = client.reactor();
         let deadline = reactor.now() + client.options().api_timeout;

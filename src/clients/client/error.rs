@@ -1,33 +1,40 @@
-//! The error type inside the client, on which all decisions about retries are made.
+//! The client's error type, on which all decisions about retries are made.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::protocol::{Api, ApiKey};
-use ringlog_base::types::{KafkaErrorCode, NodeId};
+use ringlog_base::protocol::Api;
+use ringlog_base::types::{ErrorCode, KafkaErrorCode, NodeId};
 
-/// The complete successor of [`ClientError`](super::ClientError), which documents the variants.
-/// Public methods convert it when they return.
+/// An error of the client. It is cheap to clone, because one broken connection fails every request
+/// in flight on it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum CallError {
+#[non_exhaustive]
+pub enum ClientError {
+    /// None of the addresses accepted a connection, so the request was not sent.
     #[error("cannot reach a broker at {servers}: {reason}; check the address and the broker")]
     Unreachable { servers: Arc<str>, reason: Arc<str> },
+    /// A connection could not be opened, or ended with requests in flight.
     #[error("connection to {peer} failed: {reason}")]
     Connection { peer: Arc<str>, reason: Arc<str> },
-    #[error("{peer} did not respond to {api} within {} ms", .timeout.as_millis())]
+    /// A response did not arrive in time. The connection was closed.
+    #[error("{}", describe_timeout(.peer, *.api, *.timeout))]
     RequestTimeout {
         peer: Arc<str>,
-        api: ApiKey,
+        api: Api,
         timeout: Duration,
     },
-    #[error("{peer} supports no version of {api} that this client can use")]
-    UnsupportedApi { peer: Arc<str>, api: ApiKey },
-    #[error("{peer} sent a malformed {api} response: {reason}")]
+    /// The broker and the client have no version of this API in common.
+    #[error("{}", describe_unsupported(.peer, *.api))]
+    UnsupportedApi { peer: Arc<str>, api: Api },
+    /// The broker sent bytes that are not a response. The connection was closed.
+    #[error("{}", describe_malformed(.peer, *.api, .reason))]
     Malformed {
         peer: Arc<str>,
-        api: ApiKey,
+        api: Api,
         reason: Arc<str>,
     },
+    /// A broker's error code. `subject` names the topic, partition or request.
     #[error("{subject}: {}", describe(*.code, .message.as_deref()))]
     Broker {
         subject: Arc<str>,
@@ -42,6 +49,7 @@ pub(super) enum CallError {
         partition: i32,
         count: usize,
     },
+    /// `reason` is the latest obstacle to the delivery.
     #[error("not delivered within delivery.timeout.ms ({} ms): {reason}", .timeout.as_millis())]
     DeliveryTimeout { timeout: Duration, reason: Arc<str> },
     #[error(
@@ -51,14 +59,18 @@ pub(super) enum CallError {
     BufferFull(Duration),
     #[error("a record of {size} bytes exceeds max.request.size ({max}); increase that property")]
     RecordTooLarge { size: usize, max: usize },
+    /// A fetched batch is corrupt.
     #[error("{subject}: corrupt batch: {reason}")]
     Corrupt { subject: Arc<str>, reason: Arc<str> },
-    /// `code` is NONE if no broker sent one.
-    #[error("{text}")]
+    /// The broker rejected the client's credentials, a certificate is invalid, or the listener uses
+    /// another protocol or mechanism. `code` is the broker's error code, if it sent one.
+    #[error("authentication with {peer} failed: {reason}")]
     Authentication {
-        text: Arc<str>,
-        code: KafkaErrorCode,
+        peer: Arc<str>,
+        code: Option<KafkaErrorCode>,
+        reason: Arc<str>,
     },
+    /// An invalid option or argument.
     #[error("{0}")]
     Invalid(Arc<str>),
     #[error("the client is closed")]
@@ -72,116 +84,183 @@ fn describe(code: KafkaErrorCode, message: Option<&str>) -> String {
     }
 }
 
-impl CallError {
-    /// Whether the same call may succeed later.
-    pub(super) fn is_retriable(&self) -> bool {
+/// Returns whether the messages about `api` have the broker as their subject.
+fn names_broker_first(api: Api) -> bool {
+    matches!(api.code(), 0..=3 | 10 | 18..=23 | 32 | 33 | 35 | 37 | 44 | 60 | 61 | 74 | 75)
+}
+
+fn describe_timeout(peer: &str, api: Api, timeout: Duration) -> String {
+    let ms = timeout.as_millis();
+    if names_broker_first(api) {
+        return format!("{peer} did not respond to {api} within {ms} ms");
+    }
+    format!("connection to {peer} failed: no response to {api} within {ms} ms")
+}
+
+fn describe_unsupported(peer: &str, api: Api) -> String {
+    if names_broker_first(api) {
+        return format!("{peer} supports no version of {api} that this client can use");
+    }
+    let code = KafkaErrorCode::UNSUPPORTED_VERSION;
+    format!("{peer}: {code}: it has no version of {api} that this client can use")
+}
+
+fn describe_malformed(peer: &str, api: Api, reason: &str) -> String {
+    if names_broker_first(api) {
+        return format!("{peer} sent a malformed {api} response: {reason}");
+    }
+    format!("connection to {peer} failed: malformed {api} response: {reason}")
+}
+
+impl ClientError {
+    /// Returns whether the same call may succeed later.
+    pub fn is_retriable(&self) -> bool {
         match self {
-            CallError::Unreachable { .. }
-            | CallError::Connection { .. }
-            | CallError::RequestTimeout { .. }
-            | CallError::Malformed { .. }
-            | CallError::UnknownBroker(_) => true,
-            CallError::Broker { code, .. } => code.is_retriable(),
-            CallError::UnsupportedApi { .. }
-            | CallError::UnknownPartition { .. }
-            | CallError::DeliveryTimeout { .. }
-            | CallError::BufferFull(_)
-            | CallError::RecordTooLarge { .. }
-            | CallError::Corrupt { .. }
-            | CallError::Authentication { .. }
-            | CallError::Invalid(_)
-            | CallError::Closed => false,
+            ClientError::Unreachable { .. }
+            | ClientError::Connection { .. }
+            | ClientError::RequestTimeout { .. }
+            | ClientError::Malformed { .. }
+            | ClientError::UnknownBroker(_) => true,
+            ClientError::Broker { code, .. } => code.is_retriable(),
+            ClientError::UnsupportedApi { .. }
+            | ClientError::UnknownPartition { .. }
+            | ClientError::DeliveryTimeout { .. }
+            | ClientError::BufferFull(_)
+            | ClientError::RecordTooLarge { .. }
+            | ClientError::Corrupt { .. }
+            | ClientError::Authentication { .. }
+            | ClientError::Invalid(_)
+            | ClientError::Closed => false,
         }
     }
 
-    pub(super) fn is_authentication_failure(&self) -> bool {
-        matches!(self, CallError::Authentication { .. })
+    /// Returns whether this is [`ClientError::Authentication`].
+    pub fn is_authentication_failure(&self) -> bool {
+        matches!(self, ClientError::Authentication { .. })
     }
 
     /// Returns the error code with which a broker responded, also to an authentication attempt.
-    pub(super) fn kafka_code(&self) -> Option<KafkaErrorCode> {
+    pub fn kafka_code(&self) -> Option<KafkaErrorCode> {
         match self {
-            CallError::Authentication { code, .. } => code.is_error().then_some(*code),
+            ClientError::Authentication { code, .. } => *code,
             _ => self.broker_code(),
         }
     }
 
-    /// Returns the code of a [`CallError::Broker`].
-    pub(super) fn broker_code(&self) -> Option<KafkaErrorCode> {
+    /// Returns the code of a [`ClientError::Broker`]. A code that [`ErrorCode`] lacks becomes
+    /// [`ErrorCode::UnknownServerError`], so prefer [`ClientError::kafka_code`].
+    pub fn code(&self) -> Option<ErrorCode> {
+        self.broker_code().map(ErrorCode::from)
+    }
+
+    /// Returns the code of a [`ClientError::Broker`].
+    #[doc(hidden)]
+    pub fn broker_code(&self) -> Option<KafkaErrorCode> {
         match self {
-            CallError::Broker { code, .. } => Some(*code),
+            ClientError::Broker { code, .. } => Some(*code),
             _ => None,
         }
     }
 
+    /// Returns whether the broker lacks `api`, or rejected the version of a request.
+    pub(super) fn is_unsupported(&self, api: Api) -> bool {
+        matches!(self, ClientError::UnsupportedApi { api: lacked, .. } if *lacked == api)
+            || self.broker_code() == Some(KafkaErrorCode::UNSUPPORTED_VERSION)
+    }
+
+    /// Returns the reason for [`ClientError::Unreachable`], which already names the addresses.
+    pub(super) fn connect_failure(&self) -> Arc<str> {
+        match self {
+            ClientError::Connection { reason, .. } => Arc::clone(reason),
+            ClientError::RequestTimeout { api, timeout, .. } if !names_broker_first(*api) => {
+                format!("no response to {api} within {} ms", timeout.as_millis()).into()
+            }
+            ClientError::Malformed { api, reason, .. } if !names_broker_first(*api) => {
+                format!("malformed {api} response: {reason}").into()
+            }
+            other => other.to_string().into(),
+        }
+    }
+
     /// Returns an authentication failure that no error code of a broker reports.
-    pub(super) fn authentication(peer: &str, reason: impl std::fmt::Display) -> CallError {
-        CallError::authentication_rejected(peer, KafkaErrorCode::NONE, reason)
+    pub(super) fn authentication(peer: &str, reason: impl ToString) -> ClientError {
+        ClientError::Authentication {
+            peer: peer.into(),
+            code: None,
+            reason: reason.to_string().into(),
+        }
     }
 
     pub(super) fn authentication_rejected(
         peer: &str,
         code: KafkaErrorCode,
-        reason: impl std::fmt::Display,
-    ) -> CallError {
-        let text = format!("authentication with {peer} failed: {reason}").into();
-        CallError::Authentication { text, code }
-    }
-
-    pub(super) fn request_timeout(peer: Arc<str>, api: Api, timeout: Duration) -> CallError {
-        match ApiKey::from_code(api.code()) {
-            Some(api) => CallError::RequestTimeout { peer, api, timeout },
-            None => CallError::Connection {
-                peer,
-                reason: format!("no response to {api} within {} ms", timeout.as_millis()).into(),
-            },
+        reason: String,
+    ) -> ClientError {
+        ClientError::Authentication {
+            peer: peer.into(),
+            code: Some(code),
+            reason: reason.into(),
         }
     }
 
-    pub(super) fn unsupported_api(peer: Arc<str>, api: Api) -> CallError {
-        match ApiKey::from_code(api.code()) {
-            Some(api) => CallError::UnsupportedApi { peer, api },
-            None => CallError::Broker {
-                subject: peer,
-                code: KafkaErrorCode::UNSUPPORTED_VERSION,
-                message: Some(
-                    format!("it has no version of {api} that this client can use").into(),
-                ),
-            },
-        }
+    pub(super) fn malformed(peer: Arc<str>, api: Api, reason: &str) -> ClientError {
+        let reason = reason.into();
+        ClientError::Malformed { peer, api, reason }
     }
 
-    pub(super) fn malformed(peer: Arc<str>, api: Api, reason: &str) -> CallError {
-        match ApiKey::from_code(api.code()) {
-            Some(api) => CallError::Malformed {
-                peer,
-                api,
-                reason: reason.into(),
-            },
-            None => CallError::Connection {
-                peer,
-                reason: format!("malformed {api} response: {reason}").into(),
-            },
-        }
-    }
-
-    /// `Ok` for code 0, otherwise [`CallError::Broker`] about `subject`.
+    /// `Ok` for code 0, otherwise [`ClientError::Broker`] about `subject`.
     pub(super) fn check(
         code: i16,
         subject: impl FnOnce() -> String,
         message: Option<&str>,
-    ) -> Result<(), CallError> {
+    ) -> Result<(), ClientError> {
         match KafkaErrorCode::error_of(code) {
             None => Ok(()),
-            Some(code) => Err(CallError::broker(subject(), code, message)),
+            Some(code) => Err(ClientError::broker(subject(), code, message)),
         }
     }
 
     pub(super) fn broker(subject: String, code: KafkaErrorCode, message: Option<&str>) -> Self {
-        CallError::Broker {
+        ClientError::Broker {
             subject: subject.into(),
             code,
             message: message.map(Arc::from),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_code_and_message_of_a_broker_can_be_read_back() {
+        for number in (-2..140).chain([i16::MAX]).filter(|number| *number != 0) {
+            let code = KafkaErrorCode::from_code(number);
+            for message in [None, Some("denied")] {
+                let error = ClientError::check(number, || "g".into(), message).unwrap_err();
+                assert_eq!(error.kafka_code(), Some(code));
+                assert_eq!(error.code(), Some(ErrorCode::from_code(number)));
+                assert_eq!(error.is_retriable(), code.is_retriable());
+                let detail = message.map_or(String::new(), |it| format!(": {it}"));
+                assert_eq!(error.to_string(), format!("g: {code}{detail}"));
+                assert!(!error.is_authentication_failure());
+            }
+        }
+    }
+
+    #[test]
+    fn an_authentication_failure_does_not_depend_on_its_wording() {
+        let code = KafkaErrorCode::SASL_AUTHENTICATION_FAILED;
+        let rejected = ClientError::authentication_rejected("b:1", code, "wrong".into());
+        assert_eq!(rejected.kafka_code(), Some(code));
+        let local = ClientError::authentication("b:1", "wrong");
+        assert_eq!(local.kafka_code(), None);
+        for error in [rejected, local] {
+            assert!(error.is_authentication_failure() && error.code().is_none());
+            assert_eq!(error.to_string(), "authentication with b:1 failed: wrong");
+            let same_words = ClientError::Invalid(error.to_string().into());
+            assert!(!same_words.is_authentication_failure());
         }
     }
 }

@@ -49,7 +49,6 @@ mod group_admin;
 mod options;
 mod producer;
 mod properties;
-mod released;
 pub mod replica_session;
 mod routing;
 #[cfg(any(test, feature = "scripted-broker"))]
@@ -71,9 +70,9 @@ pub use admin_mirror::MirrorPromotion;
 pub use admin_producers::ProducerView;
 pub use admin_replicas::{Election, PartitionChanges, Reassignment};
 pub use admin_security::*;
-pub use admin_topics::ReplicaView;
+pub use admin_topics::{LogDirView, ReplicaView};
 pub use backoff::Backoff;
-pub use cluster_view::{BrokerAddress, ClusterView};
+pub use cluster_view::{BrokerAddress, ClusterView, PartitionView, TopicView};
 pub use configs::AnyTarget;
 pub use configs::{ConfigEdit, ConfigEntry, ConfigSynonym, ConfigTarget};
 pub use connection::Connection;
@@ -86,6 +85,7 @@ pub use consumer::{
     ConsumerRecord, GroupMetadata, GroupProtocol, ListenerResult, Offsets, PendingCommit,
     RebalanceListener,
 };
+pub use error::ClientError;
 pub use fetch_session::FetchSession;
 pub use fetcher::{FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset, StartOffset};
 pub use group_admin::{
@@ -102,7 +102,6 @@ pub use producer::{
     RoundRobinPartitioner, TransactionError, TransactionErrorKind,
 };
 pub use properties::{ClientProperties, ClientRole};
-pub use released::{ClientError, LogDirView, PartitionView, TopicView};
 pub use routing::Client;
 pub use security::ClientSecurity;
 pub use serialization::{

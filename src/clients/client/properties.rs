@@ -17,10 +17,10 @@ use ringlog_settings::config::{
 use self::external::Reference;
 use self::values::Options;
 use super::consumer::{AcknowledgementMode, AcquireMode, ConsumerOptions, ShareConsumerOptions};
+use super::error::ClientError;
 use super::fetcher::{FetchOptions, StartOffset};
 use super::options::ClientOptions;
 use super::producer::{Acks, ProducerOptions};
-use super::released::ClientError;
 use super::security::{self, ClientSecurity, PROTOCOL_KEY};
 
 /// The kind of Kafka client whose properties apply. Properties of the other kinds are ignored, so

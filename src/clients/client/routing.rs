@@ -16,11 +16,10 @@ use ringlog_runtime::io::{Notify, Permit, Reactor, Semaphore};
 
 use super::backoff::Backoff;
 use super::canonical_names;
-use super::cluster_view::{BrokerAddress, ClusterView};
+use super::cluster_view::{BrokerAddress, ClusterView, TopicView};
 use super::connection::Connection;
-use super::error::CallError;
+use super::error::ClientError;
 use super::options::ClientOptions;
-use super::released::{ClientError, TopicView};
 use super::security::ClientSecurity;
 
 /// After this many refreshes in a row without a change, the next one asks another broker. A broker
@@ -53,7 +52,7 @@ struct Inner {
     wanted: RefCell<BTreeMap<Arc<str>, u64>>,
     is_refreshing: Cell<bool>,
     /// How the last refresh ended.
-    last_refresh: RefCell<Result<(), CallError>>,
+    last_refresh: RefCell<Result<(), ClientError>>,
     refreshed: Notify,
     /// For metadata, and for admin calls that any broker can serve.
     any: RefCell<Option<Connection>>,
@@ -179,11 +178,6 @@ impl Client {
 
     /// Asks for the metadata of all topics in use, once; joins a refresh that is under way.
     pub async fn refresh(&self) -> Result<Rc<ClusterView>, ClientError> {
-        Ok(self.refresh_view().await?)
-    }
-
-    /// As [`Client::refresh`], for use inside the client.
-    pub(super) async fn refresh_view(&self) -> Result<Rc<ClusterView>, CallError> {
         let refreshed = self.inner.refreshed.notified();
         self.start_refresh();
         refreshed.await;
@@ -202,16 +196,16 @@ impl Client {
                     refreshed.await;
                     continue;
                 }
-                Err(error) if error.is_authentication_failure() => return error.into(),
+                Err(error) if error.is_authentication_failure() => return error,
                 Err(_) => {}
             }
             // A fetcher or producer may reach its broker again without refreshing the metadata.
             let found = self.inner.reactor.timeout(patience, self.found()).await;
             // The time may have passed while this shard was busy and sent no request.
             if found.is_none()
-                && let Err(error) = self.refresh_view().await
+                && let Err(error) = self.refresh().await
             {
-                return error.into();
+                return error;
             }
         }
     }
@@ -219,7 +213,7 @@ impl Client {
     /// Asks for metadata until a broker responds.
     pub async fn found(&self) {
         let mut backoff = self.reconnect_backoff();
-        while self.refresh_view().await.is_err() {
+        while self.refresh().await.is_err() {
             let pause = backoff.next(&self.inner.reactor);
             self.inner.reactor.sleep(pause).await;
         }
@@ -231,14 +225,14 @@ impl Client {
         &self,
         name: &str,
         partition: PartitionIndex,
-    ) -> Result<TopicView, CallError> {
-        let known = self.usable_topic(name).await?;
+    ) -> Result<TopicView, ClientError> {
+        let known = self.topic(name).await?;
         let index = usize::try_from(partition);
         if index.map_or(true, |index| index < known.partitions.len()) {
             return Ok(known);
         }
-        self.refresh_view().await?;
-        self.usable_topic(name).await
+        self.refresh().await?;
+        self.topic(name).await
     }
 
     /// Starts a refresh in the background if none is under way.
@@ -266,7 +260,7 @@ impl Client {
         connection.describe_topics(topics).await
     }
 
-    async fn fetch_metadata(&self) -> Result<(), CallError> {
+    async fn fetch_metadata(&self) -> Result<(), ClientError> {
         let connection = self.any_connection().await?;
         let wanted: Vec<Arc<str>> = self.inner.wanted.borrow().keys().cloned().collect();
         let names = Vec::from_iter(wanted.iter().map(|name| &**name));
@@ -319,11 +313,6 @@ impl Client {
     /// A topic that exists and all of whose partitions are known, waiting for it (and its
     /// creation, where that is allowed) up to `api_timeout`.
     pub async fn topic(&self, name: &str) -> Result<TopicView, ClientError> {
-        Ok(self.usable_topic(name).await?)
-    }
-
-    /// As [`Client::topic`], for use inside the client.
-    pub(super) async fn usable_topic(&self, name: &str) -> Result<TopicView, CallError> {
         let may_appear = self.inner.options.allow_auto_create_topics;
         self.wait_for_topic(name, may_appear).await
     }
@@ -332,12 +321,10 @@ impl Client {
     /// created. Brokers learn of a new topic at different times and report it as unknown until
     /// then, which [`Client::topic`] takes to mean that it does not exist.
     pub async fn created_topic(&self, name: &str) -> Result<TopicView, ClientError> {
-        self.wait_for_topic(name, true)
-            .await
-            .map_err(ClientError::from)
+        self.wait_for_topic(name, true).await
     }
 
-    async fn wait_for_topic(&self, name: &str, may_appear: bool) -> Result<TopicView, CallError> {
+    async fn wait_for_topic(&self, name: &str, may_appear: bool) -> Result<TopicView, ClientError> {
         let deadline = self.inner.reactor.now() + self.inner.options.api_timeout;
         let mut backoff = self.retry_backoff();
         // A cached error may be outdated, because no other caller need have refreshed it.
@@ -346,7 +333,7 @@ impl Client {
         let mut must_refresh = self.want(name) || !is_known;
         loop {
             let error = match if must_refresh {
-                self.refresh_view().await
+                self.refresh().await
             } else {
                 Ok(self.view())
             } {
@@ -354,12 +341,12 @@ impl Client {
                 Ok(view) => match view.topics.get(name) {
                     Some(topic) if !topic.error.is_error() => return Ok(topic.clone()),
                     known => {
-                        let code = known.map_or(
-                            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                            TopicView::kafka_code,
-                        );
+                        let code = known
+                            .map_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |topic| {
+                                topic.error
+                            });
                         let subject = || format!("topic `{name}`");
-                        CallError::check(code.code(), subject, None)
+                        ClientError::check(code.code(), subject, None)
                             .expect_err("an error code is an error")
                     }
                 },
@@ -398,19 +385,19 @@ impl Client {
 
     /// Returns a shared connection to one broker, for short calls. A failure to connect is
     /// [`ClientError::Unreachable`], which means that the request was not sent.
-    pub(super) async fn connection(&self, node: NodeId) -> Result<Connection, CallError> {
+    pub(super) async fn connection(&self, node: NodeId) -> Result<Connection, ClientError> {
         let _turn = self.permit_to_open(Some(node)).await;
         if let Some(known) = self.inner.by_node.borrow().get(&node)
-            && known.end_reason().is_none()
+            && known.ended().is_none()
         {
             return Ok(known.clone());
         }
-        let connection = self.open_node(node).await.map_err(|error| match &error {
-            CallError::Connection { peer, .. }
-            | CallError::RequestTimeout { peer, .. }
-            | CallError::Malformed { peer, .. } => CallError::Unreachable {
+        let connection = self.open(node).await.map_err(|error| match &error {
+            ClientError::Connection { peer, .. }
+            | ClientError::RequestTimeout { peer, .. }
+            | ClientError::Malformed { peer, .. } => ClientError::Unreachable {
                 servers: Arc::clone(peer),
-                reason: connect_failure(&error),
+                reason: error.connect_failure(),
             },
             _ => error,
         })?;
@@ -434,28 +421,23 @@ impl Client {
 
     /// A new connection to one broker, the caller's own.
     pub async fn open(&self, node: NodeId) -> Result<Connection, ClientError> {
-        Ok(self.open_node(node).await?)
-    }
-
-    /// As [`Client::open`], for use inside the client.
-    pub(super) async fn open_node(&self, node: NodeId) -> Result<Connection, CallError> {
         let address = self.view().brokers.get(&node).cloned();
-        let address = address.ok_or(CallError::UnknownBroker(node))?;
+        let address = address.ok_or(ClientError::UnknownBroker(node))?;
         self.open_address(&address).await
     }
 
     pub(super) async fn open_address(
         &self,
         address: &BrokerAddress,
-    ) -> Result<Connection, CallError> {
-        Connection::establish(self.reactor(), address, self.options(), self.security()).await
+    ) -> Result<Connection, ClientError> {
+        Connection::open_with(self.reactor(), address, self.options(), self.security()).await
     }
 
     /// A shared connection to any broker: the known ones first, then the bootstrap servers.
-    pub(super) async fn any_connection(&self) -> Result<Connection, CallError> {
+    pub(super) async fn any_connection(&self) -> Result<Connection, ClientError> {
         let _turn = self.permit_to_open(None).await;
         if let Some(known) = &*self.inner.any.borrow()
-            && known.end_reason().is_none()
+            && known.ended().is_none()
         {
             return Ok(known.clone());
         }
@@ -488,14 +470,14 @@ impl Client {
                     return Ok(connection);
                 }
                 Some(Err(error)) if error.is_authentication_failure() => rejection = Some(error),
-                Some(Err(error)) => last = connect_failure(&error),
+                Some(Err(error)) => last = error.connect_failure(),
                 None => {}
             }
         }
         if let Some(error) = rejection {
             return Err(error);
         }
-        Err(CallError::Unreachable {
+        Err(ClientError::Unreachable {
             servers: self.inner.options.bootstrap_servers.join(",").into(),
             reason: last,
         })
@@ -523,8 +505,8 @@ impl Connection {
         &self,
         names: &[&str],
         may_create: bool,
-    ) -> Result<MetadataResponse, CallError> {
-        let version = self.negotiate(Api::Metadata, i16::MAX)?;
+    ) -> Result<MetadataResponse, ClientError> {
+        let version = self.version(Api::Metadata, i16::MAX)?;
         let topics = names.iter().map(|name| {
             let name = StrBytes::from_string(name.to_string());
             MetadataRequestTopic::default().with_name(Some(TopicName(name)))
@@ -532,8 +514,8 @@ impl Connection {
         let request = MetadataRequest::default()
             .with_topics(Some(topics.collect()))
             .with_allow_auto_topic_creation(version < 4 || may_create);
-        let response = self.request(version, &request).await?;
-        CallError::check(response.error_code, || "Metadata request".into(), None)?;
+        let response = self.call(version, &request).await?;
+        ClientError::check(response.error_code, || "Metadata request".into(), None)?;
         Ok(response)
     }
 }
@@ -550,12 +532,4 @@ async fn first_finished<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> F::Output 
         Poll::Pending
     })
     .await
-}
-
-/// Returns the reason for [`ClientError::Unreachable`], which already names the addresses.
-fn connect_failure(error: &CallError) -> Arc<str> {
-    match error {
-        CallError::Connection { reason, .. } => Arc::clone(reason),
-        other => other.to_string().into(),
-    }
 }

@@ -10,8 +10,8 @@ use ringlog_settings::security::sasl::SaslClient;
 use ringlog_settings::security::tls::ClientTls;
 
 use super::canonical_names;
+use super::error::ClientError;
 use super::properties::values::boolean;
-use super::released::ClientError;
 
 pub(super) const PROTOCOL_KEY: &str = "security.protocol";
 

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::error::ClientError;
 use super::producer::{Delivery, Producer, ProducerRecord, TopicProducer};
-use super::released::ClientError;
 
 /// The reason why a key or value cannot be serialized or deserialized.
 pub type SerdeError = Box<dyn std::error::Error + Send + Sync>;

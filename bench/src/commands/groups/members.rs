@@ -125,7 +125,7 @@ impl Member {
         let request = LeaveGroupRequest::default()
             .with_group_id(self.group_id.into())
             .with_member_id(self.member_id);
-        let version = self.connection.api_version(Api::LeaveGroup, 2)?;
+        let version = self.connection.version(Api::LeaveGroup, 2)?;
         let left = self.connection.call(version, &request).await?;
         is_served(Api::LeaveGroup, left.error_code).map(drop)
     }
@@ -149,7 +149,7 @@ impl Member {
             .with_generation_id(joined.generation_id)
             .with_member_id(self.member_id.clone())
             .with_assignments(assignments.collect());
-        let version = self.connection.api_version(Api::SyncGroup, 4)?;
+        let version = self.connection.version(Api::SyncGroup, 4)?;
         let synced = self.connection.call(version, &request).await?;
         if !succeeded(Api::SyncGroup, synced.error_code)? {
             return Ok(None);
@@ -177,7 +177,7 @@ impl Member {
             .with_rebalance_timeout_ms(SESSION_TIMEOUT_MS)
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
-        let version = self.connection.api_version(Api::JoinGroup, 7)?;
+        let version = self.connection.version(Api::JoinGroup, 7)?;
         let joined = self.cluster.until("the coordinator to load", async || {
             let joined = self.connection.call(version, &request).await?;
             let is_loading = matches!(is_served(Api::JoinGroup, joined.error_code), Ok(false));
@@ -192,7 +192,7 @@ impl Member {
             .with_group_id(self.group_id.clone().into())
             .with_generation_id(generation)
             .with_member_id(self.member_id.clone());
-        let version = self.connection.api_version(Api::Heartbeat, 4)?;
+        let version = self.connection.version(Api::Heartbeat, 4)?;
         let response = self.connection.call(version, &request).await?;
         succeeded(Api::Heartbeat, response.error_code)
     }

@@ -116,7 +116,7 @@ impl Cluster {
     /// Returns the address of a group's coordinator, waiting until there is one.
     pub(super) async fn coordinator(&self, group_id: &str) -> Result<BrokerAddress> {
         let connection = self.shared(&self.bootstrap_address()?).await?;
-        let version = connection.api_version(Api::FindCoordinator, 3)?;
+        let version = connection.version(Api::FindCoordinator, 3)?;
         let request = FindCoordinatorRequest::default().with_key(text(group_id));
         let found = self.until("a coordinator", async || {
             let found = connection.call(version, &request).await?;
@@ -135,7 +135,7 @@ impl Cluster {
         connection: &Connection,
         request: &OffsetCommitRequest,
     ) -> Result<()> {
-        let version = connection.api_version(Api::OffsetCommit, 9)?;
+        let version = connection.version(Api::OffsetCommit, 9)?;
         let committed = self.until("the coordinator to load", async || {
             let response = connection.call(version, request).await?;
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);

@@ -125,7 +125,7 @@ async fn offsets_partition_count(cluster: &Cluster, connection: &Connection) -> 
     let request = MetadataRequest::default()
         .with_topics(Some(vec![MetadataRequestTopic::default().with_name(name)]))
         .with_allow_auto_topic_creation(false);
-    let version = connection.api_version(Api::Metadata, 9)?;
+    let version = connection.version(Api::Metadata, 9)?;
     let what = "__consumer_offsets to exist; run `bench groups store` first";
     let count = cluster.until(what, async || {
         let topics = connection.call(version, &request).await?.topics;
@@ -145,7 +145,7 @@ async fn verify(cluster: &Cluster, args: &OffsetsArgs, group: u32) -> Result<()>
     let request = OffsetFetchRequest::default()
         .with_group_id(text(&id).into())
         .with_topics(Some(vec![topic]));
-    let version = connection.api_version(Api::OffsetFetch, 7)?;
+    let version = connection.version(Api::OffsetFetch, 7)?;
     let fetched = cluster.until("the coordinator to load", async || {
         let response = connection.call(version, &request).await?;
         Ok(is_served(Api::OffsetFetch, response.error_code)?.then_some(response.topics))

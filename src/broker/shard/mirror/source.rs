@@ -270,7 +270,7 @@ pub(super) async fn call<R: Request>(
 
 /// Returns the highest common version of Fetch up to `version_max`, if a mirror can use it.
 pub(super) fn fetch_version(connection: &Connection, version_max: i16) -> Result<i16, SourceError> {
-    match connection.api_version(Api::Fetch, version_max)? {
+    match connection.version(Api::Fetch, version_max)? {
         version @ ..FETCH_BY_NAME => Err(SourceError::OldFetch(version)),
         version => Ok(version),
     }

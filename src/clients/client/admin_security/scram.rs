@@ -15,7 +15,7 @@ use ringlog_settings::security::scram;
 
 use super::{AclOperation, SecurityAdminError, check, omitted, wire};
 use crate::client::admin::{Admin, check_controller};
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 
 /// A SCRAM mechanism. A user has a separate credential for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -139,7 +139,7 @@ impl Admin {
             ScramMechanism::ITERATIONS_MIN,
             ScramMechanism::ITERATIONS_MAX,
         );
-        let invalid = |reason: String| CallError::Invalid(reason.into()).into();
+        let invalid = |reason: String| ClientError::Invalid(reason.into()).into();
         if !(min..=max).contains(&iterations) {
             return Err(invalid(format!(
                 "{iterations} iterations are outside the range of {min} to {max}"
@@ -180,7 +180,7 @@ impl Admin {
     async fn alter_scram(
         &self,
         request: &AlterUserScramCredentialsRequest,
-    ) -> Result<Vec<altered::AlterUserScramCredentialsResult>, CallError> {
+    ) -> Result<Vec<altered::AlterUserScramCredentialsResult>, ClientError> {
         let results = self.call_controller(request).await?.results;
         let codes = results.iter().map(|result| result.error_code);
         check_controller("AlterUserScramCredentials request", codes)?;

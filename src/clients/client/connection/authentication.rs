@@ -19,7 +19,7 @@ use ringlog_runtime::io::sasl::{log_in, step_client};
 use ringlog_settings::security::sasl::{ClientExchange, SaslClient};
 
 use super::{Answer, InFlight, Outgoing, Shared};
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 
 /// The first version after which SASL messages travel in SaslAuthenticate requests.
 pub(super) const HANDSHAKE_VERSION: i16 = 1;
@@ -47,7 +47,7 @@ pub(super) struct Session {
 
 impl Shared {
     /// Authenticates a new connection with SaslAuthenticate requests of `version`.
-    pub(super) async fn authenticate(self: &Rc<Self>, version: i16) -> Result<(), CallError> {
+    pub(super) async fn authenticate(self: &Rc<Self>, version: i16) -> Result<(), ClientError> {
         self.state.borrow_mut().session.version = version;
         let renew_at = self.exchange().await?;
         self.state.borrow_mut().session.renew_at = renew_at;
@@ -101,7 +101,7 @@ impl Shared {
     }
 
     /// Runs one exchange. Returns when to re-authenticate, if the session expires.
-    async fn exchange(self: &Rc<Self>) -> Result<Option<Monotonic>, CallError> {
+    async fn exchange(self: &Rc<Self>) -> Result<Option<Monotonic>, ClientError> {
         let Some(sasl) = &self.security.sasl else {
             return Ok(None);
         };
@@ -124,14 +124,14 @@ impl Shared {
                 return Err(self.rejected(sasl, response.error_code, message));
             }
             let stepped = step_client(&self.reactor, exchange, response.auth_bytes).await;
-            match stepped.map_err(|error| CallError::authentication(&self.peer, error))? {
+            match stepped.map_err(|error| ClientError::authentication(&self.peer, error))? {
                 (continued, Some(next)) => (exchange, message) = (continued, next),
                 (_, None) => return Ok(self.renewal_time(sent_at, response.session_lifetime_ms)),
             }
         }
     }
 
-    async fn select_mechanism(self: &Rc<Self>, mechanism: &'static str) -> Result<(), CallError> {
+    async fn select_mechanism(self: &Rc<Self>, mechanism: &'static str) -> Result<(), ClientError> {
         let request = SaslHandshakeRequest::default();
         let request = request.with_mechanism(StrBytes::from_static_str(mechanism));
         let response = self.call_ahead(HANDSHAKE_VERSION, &request).await?;
@@ -151,19 +151,21 @@ impl Shared {
             ),
             _ => code.to_string(),
         };
-        Err(CallError::authentication_rejected(&self.peer, code, reason))
+        Err(ClientError::authentication_rejected(
+            &self.peer, code, reason,
+        ))
     }
 
-    async fn log_in(&self, sasl: &SaslClient) -> Result<(ClientExchange, Vec<u8>), CallError> {
+    async fn log_in(&self, sasl: &SaslClient) -> Result<(ClientExchange, Vec<u8>), ClientError> {
         let kdc_time_max = KDC_TIME_MAX.min(self.request_timeout / 2);
         let started = log_in(&self.reactor, sasl, &self.host, kdc_time_max).await;
         started.map_err(|error| match error.is_retriable {
             true => self.broken(error),
-            false => CallError::authentication(&self.peer, error),
+            false => ClientError::authentication(&self.peer, error),
         })
     }
 
-    fn rejected(&self, sasl: &SaslClient, code: i16, message: Option<&str>) -> CallError {
+    fn rejected(&self, sasl: &SaslClient, code: i16, message: Option<&str>) -> ClientError {
         let advice = match sasl.mechanism() {
             "GSSAPI" => "the broker's audit log says why it rejected the ticket",
             "OAUTHBEARER" => "the broker's audit log says why it rejected the token",
@@ -174,7 +176,7 @@ impl Shared {
             Some(message) => format!("{code}: {message}; {advice}"),
             None => format!("{code}; {advice}"),
         };
-        CallError::authentication_rejected(&self.peer, code, reason)
+        ClientError::authentication_rejected(&self.peer, code, reason)
     }
 
     /// Picks a time between 85 and 95 % of the session's lifetime, as Kafka's client does.
@@ -191,7 +193,7 @@ impl Shared {
         self: &Rc<Self>,
         version: i16,
         request: &R,
-    ) -> Result<R::Response, CallError> {
+    ) -> Result<R::Response, ClientError> {
         let (sender, receiver) = oneshot();
         let now = self.throttled_until().unwrap_or(self.reactor.now());
         {
@@ -202,7 +204,7 @@ impl Shared {
             let correlation_id = state.next_correlation_id;
             let client_id = Some(self.client_id.as_str());
             let frame = encode_request_frame(version, correlation_id, client_id, request)
-                .map_err(|error| CallError::Invalid(Arc::from(error.to_string())))?;
+                .map_err(|error| ClientError::Invalid(Arc::from(error.to_string())))?;
             state.next_correlation_id = correlation_id.wrapping_add(1);
             let position = state.in_flight.len().saturating_sub(state.unwritten_count);
             // The broker responds in order, so the timeout starts after the earlier requests.

@@ -3,7 +3,7 @@
 use ringlog_base::types::Monotonic;
 
 use super::{Connection, InFlight, State};
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 impl Connection {
     /// Returns when the last bytes arrived, even if they did not complete a response.

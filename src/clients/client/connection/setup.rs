@@ -9,7 +9,7 @@ use ringlog_runtime::io::{Reactor, Stream};
 use ringlog_settings::security::tls::ClientTls;
 
 use super::Shared;
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 
 /// The start of a TLS alert record. As the size of a response it would exceed the limit.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
@@ -21,12 +21,12 @@ pub(super) async fn start_tls(
     host: &str,
     peer: &Arc<str>,
     timeout: Duration,
-) -> Result<Stream, CallError> {
+) -> Result<Stream, ClientError> {
     let handshake = stream.connect_tls(tls.config(), host);
     let reason = match reactor.timeout(timeout, handshake).await {
         Some(Ok(stream)) => return Ok(stream),
         Some(Err(error)) if error.kind() == ErrorKind::InvalidData => {
-            return Err(CallError::authentication(peer, error));
+            return Err(ClientError::authentication(peer, error));
         }
         Some(Err(error)) => format!(
             "the TLS handshake was interrupted ({error}); if the listener does not use TLS, set \
@@ -34,7 +34,7 @@ pub(super) async fn start_tls(
         ),
         None => format!("no TLS handshake within {} ms", timeout.as_millis()),
     };
-    Err(CallError::Connection {
+    Err(ClientError::Connection {
         peer: Arc::clone(peer),
         reason: reason.into(),
     })
@@ -42,11 +42,11 @@ pub(super) async fn start_tls(
 
 impl Shared {
     /// Returns an error if the first bytes from the broker are a TLS alert.
-    pub(super) fn detect_tls(&self, prefix: [u8; FRAME_PREFIX_SIZE]) -> Option<CallError> {
+    pub(super) fn detect_tls(&self, prefix: [u8; FRAME_PREFIX_SIZE]) -> Option<ClientError> {
         if self.state.borrow().response_count > 0 || !prefix.starts_with(&TLS_ALERT) {
             return None;
         }
-        Some(CallError::authentication(
+        Some(ClientError::authentication(
             &self.peer,
             "the listener uses TLS; set security.protocol to SSL or SASL_SSL",
         ))
@@ -55,12 +55,12 @@ impl Shared {
     /// Returns the error for a socket that failed, or that the broker closed (`None`). A listener
     /// closes the connection of a client with the wrong protocol without a response, so an early
     /// end gets a hint. It stays retriable, because a broker that stops looks the same.
-    pub(super) fn disconnected(&self, error: Option<Error>) -> CallError {
+    pub(super) fn disconnected(&self, error: Option<Error>) -> ClientError {
         let state = self.state.borrow();
         let reason = match &error {
             // With TLS 1.3 the broker's verdict on the client's certificate follows the handshake.
             Some(error) if error.kind() == ErrorKind::InvalidData && state.response_count == 0 => {
-                return CallError::authentication(&self.peer, error);
+                return ClientError::authentication(&self.peer, error);
             }
             Some(error) => error.to_string(),
             None => "the broker closed the connection".to_owned(),

@@ -4,8 +4,7 @@ use kafka_protocol::protocol::Request;
 use ringlog_runtime::io::{Closer, OneshotSender, Reader, Writer, oneshot};
 
 use super::{Connection, Shared};
-use crate::client::error::CallError;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 /// Where the halves of the socket go when their tasks end.
 #[derive(Default)]
@@ -28,14 +27,14 @@ impl Connection {
             reader: Some(to_reader),
             writer: Some(to_writer),
         };
-        let response = self.request(version, request).await?;
+        let response = self.call(version, request).await?;
         let halves = async { reader.await.zip(writer.await) };
         let halves = shared
             .reactor
             .timeout(shared.request_timeout, halves)
             .await
             .flatten();
-        let (reader, writer) = halves.ok_or(CallError::Closed)?;
+        let (reader, writer) = halves.ok_or(ClientError::Closed)?;
         Ok((response, (reader, writer, shared.closer.clone())))
     }
 }
@@ -46,7 +45,7 @@ impl Shared {
         let mut state = self.state.borrow_mut();
         let is_due = state.in_flight.is_empty();
         let reader = state.upgrade.reader.take_if(|_| is_due)?;
-        state.ended = Some(CallError::Closed);
+        state.ended = Some(ClientError::Closed);
         self.work.notify_all();
         Some(reader)
     }

@@ -15,7 +15,7 @@ use ringlog_base::protocol::messages::{
 use ringlog_base::types::KafkaErrorCode;
 
 use super::assignment::{self, Candidate, Claim};
-use super::error::{AttemptError, ConsumerError};
+use super::error::ConsumerError;
 use super::membership::{Exit, Protocol, send_heartbeat};
 use super::options::Assignor;
 use super::state::{Member, Partitions, Proposal, Shared, State};
@@ -115,7 +115,7 @@ impl<'a> Classic<'a> {
                     KafkaErrorCode::MEMBER_ID_REQUIRED | KafkaErrorCode::REBALANCE_IN_PROGRESS,
                 ) => {}
                 _ if error.is_retriable() => {}
-                _ => return Err(error.into()),
+                _ => return Err(error),
             }
             shared.reactor.sleep(backoff.next(&shared.reactor)).await;
         }
@@ -125,7 +125,7 @@ impl<'a> Classic<'a> {
         &mut self,
         coordinator: &Coordinator,
         topics: Vec<String>,
-    ) -> Result<Generation, AttemptError> {
+    ) -> Result<Generation, ConsumerError> {
         let joined = self.send_join(coordinator, &topics).await?;
         let member = Member {
             id: joined.member_id.clone(),
@@ -167,7 +167,7 @@ impl<'a> Classic<'a> {
         &mut self,
         coordinator: &Coordinator,
         topics: &[String],
-    ) -> Result<JoinGroupResponse, AttemptError> {
+    ) -> Result<JoinGroupResponse, ConsumerError> {
         let options = &self.shared.options;
         let owned = self.shared.state.borrow().assignment();
         let protocols = options.assignors.iter().map(|&assignor| {
@@ -203,7 +203,7 @@ impl<'a> Classic<'a> {
     async fn lead(
         &self,
         joined: &JoinGroupResponse,
-    ) -> Result<(Vec<SyncGroupRequestAssignment>, PartitionCounts), AttemptError> {
+    ) -> Result<(Vec<SyncGroupRequestAssignment>, PartitionCounts), ConsumerError> {
         let name = joined.protocol_name.as_deref().unwrap_or_default();
         let assignor = Assignor::from_name(name).ok_or_else(|| {
             ConsumerError::invalid(format!(

@@ -16,7 +16,7 @@ use ringlog_base::protocol::messages::{
 };
 use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicPartition};
 
-use super::error::{AttemptError, ConsumerError};
+use super::error::ConsumerError;
 use super::state::{Member, Shared, by_topic};
 use crate::client::admin::topic_name;
 use crate::client::coordinator::Coordinator;
@@ -177,7 +177,7 @@ async fn commit(shared: &Shared, mut offsets: Offsets, deadline: Monotonic) -> F
 fn classify(
     shared: &Shared,
     partition: &TopicPartition,
-    error: AttemptError,
+    error: ConsumerError,
 ) -> (ConsumerError, bool) {
     let may_retry = match error.response_error() {
         // The next heartbeat or rebalance either updates the epoch or ends the membership.
@@ -191,10 +191,10 @@ fn classify(
         }
         Some(KafkaErrorCode::UNKNOWN_MEMBER_ID | KafkaErrorCode::FENCED_MEMBER_EPOCH) => false,
         // Retrying for a deleted topic would delay its revocation.
-        Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return (error.into(), false),
+        Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return (error, false),
         _ => {
             let may_retry = error.is_retriable();
-            return (error.into(), may_retry);
+            return (error, may_retry);
         }
     };
     shared.update(|state| state.needs_heartbeat = true);
@@ -212,7 +212,7 @@ pub(super) fn not_a_member(shared: &Shared) -> ConsumerError {
 async fn send(
     shared: &Shared,
     offsets: &Offsets,
-) -> Result<BTreeMap<TopicPartition, AttemptError>, AttemptError> {
+) -> Result<BTreeMap<TopicPartition, ConsumerError>, ConsumerError> {
     let coordinator = shared.coordinator()?;
     let mut request = OffsetCommitRequest::default()
         .with_group_id(coordinator.group_id())
@@ -252,7 +252,7 @@ async fn send(
             Some(&code) => ConsumerError::check(code, subject, None),
             None => ConsumerError::check(-1, subject, Some("the response omits this partition")),
         };
-        Some((key.clone(), checked.err()?.into()))
+        Some((key.clone(), checked.err()?))
     };
     Ok(offsets.keys().filter_map(failure).collect())
 }
@@ -261,7 +261,7 @@ async fn send(
 pub(super) async fn fetch(
     shared: &Shared,
     partitions: &[TopicPartition],
-) -> Result<Offsets, AttemptError> {
+) -> Result<Offsets, ConsumerError> {
     let coordinator = shared.coordinator()?;
     let barrier = shared.state.borrow().commits.last_outcome.upgrade();
     if let Some(outcome) = barrier {
@@ -279,7 +279,7 @@ pub(super) async fn fetch(
                 .as_ref()
                 .is_err_and(ConsumerError::has_retriable_code)
         {
-            return Ok(offsets?);
+            return offsets;
         }
         shared.reactor.sleep(pause).await;
     }

@@ -325,7 +325,7 @@ impl Consumer {
     /// Fetches the group's committed offsets, after this consumer's earlier commits have completed.
     /// The partitions need not be assigned. Those without an offset are omitted.
     pub async fn committed(&self, partitions: &[TopicPartition]) -> Result<Offsets, ConsumerError> {
-        Ok(commits::fetch(&self.shared, partitions).await?)
+        commits::fetch(&self.shared, partitions).await
     }
 
     /// Commits if `enable.auto.commit` is set, revokes all partitions and leaves the group. A

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use ringlog_base::types::{KafkaErrorCode, Offset, TopicPartition};
 
-use crate::client::error::CallError;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 /// An error of a [`Consumer`](super::Consumer) or a [`ShareConsumer`](super::ShareConsumer).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,12 +58,6 @@ pub enum ConsumerError {
     Timeout { action: Arc<str>, timeout: Duration },
 }
 
-impl From<CallError> for ConsumerError {
-    fn from(error: CallError) -> ConsumerError {
-        ConsumerError::Client(error.into())
-    }
-}
-
 impl ConsumerError {
     pub(super) fn invalid(message: impl Into<Arc<str>>) -> ConsumerError {
         ConsumerError::Client(ClientError::Invalid(message.into()))
@@ -97,41 +90,12 @@ impl ConsumerError {
     pub(super) fn has_retriable_code(&self) -> bool {
         self.response_error().is_some_and(|it| it.is_retriable())
     }
-}
-
-/// A failure from which the consumer may recover. It becomes a [`ConsumerError`] when the consumer
-/// gives up.
-#[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum AttemptError {
-    #[error(transparent)]
-    Call(#[from] CallError),
-    /// Retried only for a coordinator's error code, so it must not wrap a failed call.
-    #[error(transparent)]
-    Consumer(#[from] ConsumerError),
-}
-
-impl AttemptError {
-    pub(super) fn response_error(&self) -> Option<KafkaErrorCode> {
-        match self {
-            AttemptError::Call(_) => None,
-            AttemptError::Consumer(error) => error.response_error(),
-        }
-    }
 
     /// Returns whether the same request may succeed later.
     pub(super) fn is_retriable(&self) -> bool {
         match self {
-            AttemptError::Call(error) => error.is_retriable(),
-            AttemptError::Consumer(error) => error.has_retriable_code(),
-        }
-    }
-}
-
-impl From<AttemptError> for ConsumerError {
-    fn from(error: AttemptError) -> ConsumerError {
-        match error {
-            AttemptError::Call(error) => error.into(),
-            AttemptError::Consumer(error) => error,
+            ConsumerError::Client(error) => error.is_retriable(),
+            _ => self.has_retriable_code(),
         }
     }
 }

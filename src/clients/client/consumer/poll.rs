@@ -7,13 +7,13 @@ use futures_lite::future::or;
 use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicId, TopicPartition};
 
 use super::consumer_handle::Consumer;
-use super::error::{AttemptError, ConsumerError};
+use super::error::ConsumerError;
 use super::options::AutoOffsetReset;
 use super::record::{ConsumerRecord, Cursor};
 use super::state::{Partition, Position, Shared};
 use super::topics::INTERVAL_MIN;
 use super::{membership, positions};
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 use crate::client::fetcher::StartOffset;
 use crate::client::serialization::{Deserializer, SerdeError};
 
@@ -205,8 +205,8 @@ impl Consumer {
             match read {
                 Ok(true) => {}
                 Ok(false) => _ = self.cursor.replace(Some(cursor)),
-                Err(AttemptError::Call(error)) => self.recover(cursor.partition.clone(), error),
-                Err(AttemptError::Consumer(error)) => {
+                Err(ConsumerError::Client(error)) => self.recover(cursor.partition.clone(), error),
+                Err(error) => {
                     // The cursor stays at the invalid record, so the next poll meets it again.
                     self.cursor.replace(Some(cursor));
                     return if records.is_empty() {
@@ -226,11 +226,11 @@ impl Consumer {
         cursor: &mut Cursor,
         convert: &impl Fn(&mut ConsumerRecord) -> Converted<K, V>,
         records: &mut Vec<ConsumerRecord<K, V>>,
-    ) -> Result<bool, AttemptError> {
+    ) -> Result<bool, ConsumerError> {
         let mut decompressor = self.decompressor.borrow_mut();
         while records.len() < self.shared.options.max_poll_records {
             let record = cursor.read(&mut decompressor);
-            let record = record.map_err(|fault| CallError::Corrupt {
+            let record = record.map_err(|fault| ClientError::Corrupt {
                 subject: cursor.partition.to_string().into(),
                 reason: fault.to_string().into(),
             })?;
@@ -266,7 +266,7 @@ impl Consumer {
     }
 
     /// Resets the position of a partition that cannot be fetched, or schedules its error.
-    fn recover(&self, key: TopicPartition, error: CallError) {
+    fn recover(&self, key: TopicPartition, error: ClientError) {
         self.stop_fetching(&key);
         let policy = self.shared.options.auto_offset_reset;
         let reset = policy.start(self.shared.reactor.wall_clock());
@@ -297,7 +297,7 @@ impl Consumer {
                 _ => {
                     partition.error = Some(ConsumerError::Fetch {
                         partition: key.clone(),
-                        error: error.into(),
+                        error,
                     });
                 }
             }

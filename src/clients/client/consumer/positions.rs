@@ -11,7 +11,7 @@ use super::error::ConsumerError;
 use super::state::{Partition, Position, Shared};
 use super::topics::INTERVAL_MIN;
 use crate::client::admin::{Admin, OffsetSpec, leader_of};
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 use crate::client::fetcher::StartOffset;
 
 /// Partitions whose positions are looked up together.
@@ -110,7 +110,7 @@ impl Lookup {
                 (None, None) => self.fail(partition, ConsumerError::NoOffset(key.clone())),
             },
             Err(error) if error.is_retriable() => {}
-            Err(error) => self.fail(partition, error.clone().into()),
+            Err(error) => self.fail(partition, error.clone()),
         });
     }
 
@@ -137,13 +137,13 @@ impl Lookup {
                 (Ok(_), Err(error)) => Some(error.clone()),
                 // The group can assign a new partition before the metadata has it.
                 (Err(_), _) => leader(key).err().filter(|error| {
-                    is_manual || !matches!(error, CallError::UnknownPartition { .. })
+                    is_manual || !matches!(error, ClientError::UnknownPartition { .. })
                 }),
             };
             if let Some(error) = error.filter(|error| !error.is_retriable()) {
                 let failure = ConsumerError::Fetch {
                     partition: key.clone(),
-                    error: error.into(),
+                    error,
                 };
                 self.fail(partition, failure);
             }
@@ -156,14 +156,14 @@ async fn list_offsets(
     topic: &str,
     partitions: &[i32],
     start: StartOffset,
-) -> Result<Vec<Option<Offset>>, CallError> {
+) -> Result<Vec<Option<Offset>>, ClientError> {
     if partitions.is_empty() {
         return Ok(Vec::new());
     }
     let admin = Admin::new(&shared.client);
     let list = async |spec: OffsetSpec| {
         let specs: Vec<_> = partitions.iter().map(|&index| (index, spec)).collect();
-        admin.offsets_of(topic, &specs).await
+        admin.list_offsets(topic, &specs).await
     };
     let end = shared.options.fetch.isolation.end();
     match start {

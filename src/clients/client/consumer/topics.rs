@@ -11,7 +11,7 @@ use ringlog_base::types::{Timestamp, TopicPartition};
 use super::options::AutoOffsetReset;
 use super::state::{Shared, State, Subscription};
 use crate::client::admin::Admin;
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 use crate::client::fetcher::StartOffset;
 
 /// How often metadata is requested while a subscribed topic does not exist.
@@ -50,7 +50,7 @@ async fn list_existing(shared: &Shared, subscription: &Subscription) {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let names = matches!(subscription, Subscription::Names).then_some(&names[..]);
         let listed_at = shared.reactor.wall_clock();
-        let Ok(topics) = Admin::new(&shared.client).topic_views(names).await else {
+        let Ok(topics) = Admin::new(&shared.client).describe_topics(names).await else {
             metadata_is_due(shared, true).await;
             continue;
         };
@@ -99,10 +99,10 @@ async fn follow_regex(shared: &Shared, regex: &Regex) {
 pub(super) async fn partition_counts(
     shared: &Shared,
     names: &[&str],
-) -> Result<PartitionCounts, CallError> {
+) -> Result<PartitionCounts, ClientError> {
     let mut counts: PartitionCounts = names.iter().map(|&name| (name.to_owned(), 0)).collect();
     let admin = Admin::new(&shared.client);
-    for topic in admin.topic_views(Some(names)).await? {
+    for topic in admin.describe_topics(Some(names)).await? {
         if let Some(count) = counts.get_mut(&*topic.name) {
             *count = topic.partitions.len() as i32;
         }

@@ -11,8 +11,7 @@ use ringlog_base::batch::{
 };
 use ringlog_base::types::{Offset, PartitionIndex, ProducerId, TopicPartition};
 
-use crate::client::error::CallError;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 /// Whole batches of one partition. A result without batches signals the end of the log, once each
 /// time that the position reaches it.
@@ -48,7 +47,7 @@ impl FetchedPartition {
         partition: &TopicPartition,
         records: Bytes,
         crc_check: CrcCheck,
-    ) -> (FetchedPartition, Option<CallError>) {
+    ) -> (FetchedPartition, Option<ClientError>) {
         let mut fetched = FetchedPartition {
             topic: Arc::clone(&partition.topic),
             partition: partition.partition,
@@ -110,7 +109,7 @@ impl FetchedPartition {
 
     /// Truncates `records` after the last valid batch, and sets `next_offset` from it. Returns the
     /// error at that position, unless it is only a partial batch.
-    pub(super) fn cut(&mut self, crc_check: CrcCheck) -> Option<CallError> {
+    pub(super) fn cut(&mut self, crc_check: CrcCheck) -> Option<ClientError> {
         let given = self.records.len();
         let mut batches = BatchIter::new(&self.records, crc_check);
         let mut next_offset = self.fetch_offset;
@@ -137,9 +136,9 @@ impl FetchedPartition {
         Some(self.corrupt(next_offset, reason))
     }
 
-    fn corrupt(&self, offset: Offset, reason: impl ToString) -> CallError {
+    fn corrupt(&self, offset: Offset, reason: impl ToString) -> ClientError {
         let (topic, partition) = (&self.topic, self.partition);
-        CallError::Corrupt {
+        ClientError::Corrupt {
             subject: format!("{topic}-{partition} at offset {offset}").into(),
             reason: reason.to_string().into(),
         }

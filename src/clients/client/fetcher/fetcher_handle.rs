@@ -8,8 +8,7 @@ use super::fetched::FetchedPartition;
 use super::options::{FetchOptions, Isolation, StartOffset};
 use super::poll::Shared;
 use crate::client::admin::{Admin, OffsetSpec};
-use crate::client::error::CallError;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 use crate::client::routing::Client;
 
 /// Reads assigned partitions. Dropping it ends its polls and its fetch sessions in the background;
@@ -83,7 +82,7 @@ impl Fetcher {
         loop {
             let arrived = self.shared.arrived.notified();
             if let Some((_, fetched)) = self.shared.take() {
-                return Ok(fetched?);
+                return fetched;
             }
             arrived.await;
         }
@@ -92,7 +91,7 @@ impl Fetcher {
     /// As [`Fetcher::next`], but names the partition and does not wait.
     pub(in crate::client) fn try_next(
         &self,
-    ) -> Option<(TopicPartition, Result<FetchedPartition, CallError>)> {
+    ) -> Option<(TopicPartition, Result<FetchedPartition, ClientError>)> {
         self.shared.take()
     }
 
@@ -124,11 +123,11 @@ pub(super) async fn start_position(
     partition: PartitionIndex,
     start: StartOffset,
     isolation: Isolation,
-) -> Result<Offset, CallError> {
+) -> Result<Offset, ClientError> {
     let admin = Admin::new(client);
     let look_up = async |spec| {
-        let offsets = admin.offsets_of(topic, &[(partition, spec)]).await?;
-        Ok::<_, CallError>(offsets.first().copied().flatten())
+        let offsets = admin.list_offsets(topic, &[(partition, spec)]).await?;
+        Ok::<_, ClientError>(offsets.first().copied().flatten())
     };
     let spec = match start {
         StartOffset::Offset(offset) => return Ok(offset),

@@ -22,7 +22,7 @@ use super::selection::{Selection, Stamp};
 use super::session::{Plan, Session, Told};
 use crate::client::backoff::Backoff;
 use crate::client::connection::Connection;
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 use crate::client::routing::Client;
 
 /// The first version that identifies topics only by ID.
@@ -57,7 +57,7 @@ pub(super) struct Shared {
 
 struct Arrival {
     partition: TopicPartition,
-    fetched: Result<FetchedPartition, CallError>,
+    fetched: Result<FetchedPartition, ClientError>,
 }
 
 struct Broker {
@@ -100,7 +100,7 @@ impl Shared {
     }
 
     /// The oldest arrival.
-    pub(super) fn take(&self) -> Option<(TopicPartition, Result<FetchedPartition, CallError>)> {
+    pub(super) fn take(&self) -> Option<(TopicPartition, Result<FetchedPartition, ClientError>)> {
         let arrival = self.arrivals.borrow_mut().pop_front()?;
         self.shrink_to(self.buffered_size.get() - arrival.size());
         Some((arrival.partition, arrival.fetched))
@@ -153,16 +153,16 @@ impl Shared {
         let shared = Rc::clone(self);
         let part = async move {
             if let Some(plan) = session.end()
-                && let Ok(version) = connection.negotiate(Api::Fetch, i16::MAX)
+                && let Ok(version) = connection.version(Api::Fetch, i16::MAX)
             {
                 let request = shared.request(version, &plan, &[]);
                 let request = request.with_max_wait_ms(0).with_min_bytes(0);
                 // The connection closes whatever the result. The outer timeout also covers a
                 // throttle time.
-                let ended = connection.request_within(version, &request, SESSION_END_TIMEOUT);
+                let ended = connection.call_within(version, &request, SESSION_END_TIMEOUT);
                 drop(shared.reactor.timeout(SESSION_END_TIMEOUT, ended).await);
             }
-            connection.end(CallError::Closed);
+            connection.close(ClientError::Closed);
             if let Some(broker) = shared.brokers.borrow_mut().get_mut(&node) {
                 broker.is_busy = false;
             }
@@ -290,7 +290,7 @@ impl Shared {
                 Some(leader) => by_leader.entry(leader).or_default().push(wanted),
                 None => {
                     let code = topic
-                        .map(|topic| topic.kafka_code())
+                        .map(|topic| topic.error)
                         .filter(|code| code.is_error());
                     leaderless.push((wanted, code.unwrap_or(KafkaErrorCode::LEADER_NOT_AVAILABLE)));
                 }
@@ -468,7 +468,7 @@ impl Shared {
         let reset = self.options.reset;
         if reset == OffsetReset::Error {
             let code = KafkaErrorCode::OFFSET_OUT_OF_RANGE;
-            return self.fail(part, CallError::broker(part.place(), code, None));
+            return self.fail(part, ClientError::broker(part.place(), code, None));
         }
         let part = Wanted {
             partition: part.partition.clone(),
@@ -517,7 +517,7 @@ impl Shared {
     }
 
     /// Returns the new position of a partition whose position is outside the log.
-    async fn new_position(&self, part: &Wanted, reset: OffsetReset) -> Result<Offset, CallError> {
+    async fn new_position(&self, part: &Wanted, reset: OffsetReset) -> Result<Offset, ClientError> {
         if reset == OffsetReset::Latest {
             return self.look_up(part, StartOffset::Latest).await;
         }
@@ -531,7 +531,7 @@ impl Shared {
     }
 
     /// Resolves a start position to an offset. Like a poll, it retries through a long outage.
-    async fn look_up(&self, part: &Wanted, start: StartOffset) -> Result<Offset, CallError> {
+    async fn look_up(&self, part: &Wanted, start: StartOffset) -> Result<Offset, ClientError> {
         let TopicPartition { topic, partition } = &part.partition;
         let isolation = self.options.isolation;
         let mut backoff = self.client.retry_backoff();
@@ -566,7 +566,7 @@ impl Shared {
             || is_unknown_topic(code) && assigned.backoff.attempts() >= UNKNOWN_TOPIC_ATTEMPTS_MAX;
         if !code.is_retriable() || is_given_up {
             drop(assignment);
-            let error = CallError::broker(part.partition.to_string(), code, None);
+            let error = ClientError::broker(part.partition.to_string(), code, None);
             return self.fail(part, error);
         }
         assigned.retry_at = now + assigned.backoff.next(&self.reactor);
@@ -577,7 +577,7 @@ impl Shared {
     }
 
     /// Ends the reading of a partition.
-    fn fail(&self, part: &Wanted, error: CallError) {
+    fn fail(&self, part: &Wanted, error: ClientError) {
         let mut assignment = self.assignment.borrow_mut();
         if assignment.get(&part.partition, part.number).is_some() {
             assignment.remove(&part.partition);
@@ -586,7 +586,7 @@ impl Shared {
         }
     }
 
-    fn arrive(&self, partition: &TopicPartition, fetched: Result<FetchedPartition, CallError>) {
+    fn arrive(&self, partition: &TopicPartition, fetched: Result<FetchedPartition, ClientError>) {
         let arrival = Arrival {
             partition: partition.clone(),
             fetched,
@@ -603,7 +603,7 @@ impl Shared {
         leader: NodeId,
         mut session: Session,
         selection: Selection,
-        result: Result<Connection, CallError>,
+        result: Result<Connection, ClientError>,
     ) {
         if result.is_err() {
             session.restart();
@@ -680,18 +680,18 @@ fn aborted(transactions: Option<Vec<AbortedTransaction>>) -> Vec<Aborted> {
 /// Returns a final error for a corrupt batch. The code is retriable because it is meant for
 /// produced records, but a fetch would get the same result for ever. Kafka's
 /// `FetchCollector.handleInitializeErrors` does the same.
-fn damaged(part: &Wanted) -> CallError {
+fn damaged(part: &Wanted) -> ClientError {
     let told = "the batch is corrupt on the broker's disk; see the broker's log for the file, or \
                 resume from a later offset";
-    CallError::Broker {
+    ClientError::Broker {
         subject: part.place().into(),
         code: KafkaErrorCode::CORRUPT_MESSAGE,
         message: Some(told.into()),
     }
 }
 
-fn replaced(part: &Wanted) -> CallError {
-    CallError::Broker {
+fn replaced(part: &Wanted) -> ClientError {
+    ClientError::Broker {
         subject: part.place().into(),
         code: KafkaErrorCode::UNKNOWN_TOPIC_ID,
         message: Some("the topic was deleted and recreated".into()),
@@ -714,16 +714,16 @@ async fn poll(
 ) {
     let session = &mut session;
     let result = async {
-        let connection = match connection.filter(|connection| connection.end_reason().is_none()) {
+        let connection = match connection.filter(|connection| connection.ended().is_none()) {
             Some(connection) => connection,
-            None => shared.client.open_node(leader).await?,
+            None => shared.client.open(leader).await?,
         };
         let max = if selection.has_topic_ids() {
             i16::MAX
         } else {
             TOPIC_IDS_FROM - 1
         };
-        let version = connection.negotiate(Api::Fetch, max)?;
+        let version = connection.version(Api::Fetch, max)?;
         let (by_id, wanted) = (version >= TOPIC_IDS_FROM, &selection.wanted);
         let plan = match &selection.advanced {
             Some(advanced) => session.plan_advanced(version, by_id, wanted, advanced),
@@ -731,19 +731,17 @@ async fn poll(
         };
         let request = shared.request(version, &plan, wanted);
         let timeout = shared.client.options().request_timeout + shared.options.max_wait;
-        let response = connection
-            .request_within(version, &request, timeout)
-            .await?;
+        let response = connection.call_within(version, &request, timeout).await?;
         if session.refused(KafkaErrorCode::from_code(response.error_code)) {
             // The next poll opens another one.
             return Ok(connection);
         }
-        CallError::check(response.error_code, || "Fetch request".into(), None)?;
+        ClientError::check(response.error_code, || "Fetch request".into(), None)?;
         session.answered(response.session_id);
         shared.received(version, session, &mut selection, response);
         Ok(connection)
     };
-    let result: Result<Connection, CallError> = result.await;
+    let result: Result<Connection, ClientError> = result.await;
     if let Err(error) = &result
         && error.is_authentication_failure()
     {

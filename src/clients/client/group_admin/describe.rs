@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ringlog_base::protocol::Api;
 use ringlog_base::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE};
 use ringlog_base::protocol::messages::consumer_group_describe_response::Member;
 use ringlog_base::protocol::messages::describe_groups_response::DescribedGroupMember;
@@ -74,9 +75,7 @@ async fn describe_consumer_group(
     let request =
         |_| ConsumerGroupDescribeRequest::default().with_group_ids(vec![coordinator.group_id()]);
     let group = match coordinator.call(request).await {
-        Err(error) if error.broker_code() == Some(KafkaErrorCode::UNSUPPORTED_VERSION) => {
-            return Ok(None);
-        }
+        Err(error) if error.is_unsupported(Api::ConsumerGroupDescribe) => return Ok(None),
         response => response?.groups.pop(),
     };
     let group = group.ok_or_else(|| GroupError::omitted(coordinator.subject()))?;

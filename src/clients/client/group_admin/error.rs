@@ -2,8 +2,7 @@
 
 use ringlog_base::types::KafkaErrorCode;
 
-use crate::client::error::CallError;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 /// An error of a group admin call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,12 +22,6 @@ pub enum GroupError {
     Rejected { subject: String, code: i16 },
     #[error(transparent)]
     Client(#[from] ClientError),
-}
-
-impl From<CallError> for GroupError {
-    fn from(error: CallError) -> GroupError {
-        GroupError::Client(error.into())
-    }
 }
 
 impl GroupError {
@@ -74,7 +67,7 @@ impl GroupError {
 
     /// Returns the error for a response that lacks a requested group or partition.
     pub(super) fn omitted(subject: String) -> GroupError {
-        GroupError::from(CallError::Broker {
+        GroupError::from(ClientError::Broker {
             subject: subject.into(),
             code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
             message: Some("the broker's response omits it".into()),

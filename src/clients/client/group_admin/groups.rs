@@ -9,7 +9,7 @@ use ringlog_base::types::NodeId;
 use super::error::GroupError;
 use crate::client::admin::Admin;
 use crate::client::coordinator::Coordinator;
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 
 /// A group as ListGroups reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,13 +30,13 @@ impl Admin {
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>, GroupError> {
         let listed = self.read(|| async move {
             let mut groups = BTreeMap::new();
-            for &node in self.client.refresh_view().await?.brokers.keys() {
+            for &node in self.client.refresh().await?.brokers.keys() {
                 let connection = self.client.connection(node).await?;
-                let version = connection.negotiate_for::<ListGroupsRequest>(i16::MAX)?;
+                let version = connection.version_of::<ListGroupsRequest>(i16::MAX)?;
                 let request = ListGroupsRequest::default();
-                let response = connection.request(version, &request).await?;
+                let response = connection.call(version, &request).await?;
                 let subject = || format!("ListGroups request to broker {node}");
-                CallError::check(response.error_code, subject, None)?;
+                ClientError::check(response.error_code, subject, None)?;
                 for group in response.groups {
                     let listing = GroupListing {
                         group_id: group.group_id.0.to_string(),

@@ -10,9 +10,9 @@ use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp, TopicPartition};
 use super::describe::GroupDescription;
 use super::error::GroupError;
 use crate::client::admin::{Admin, OffsetSpec};
-use crate::client::error::CallError;
+use crate::client::cluster_view::TopicView;
+use crate::client::error::ClientError;
 use crate::client::fetcher::{FetchOptions, Fetcher, OffsetReset, StartOffset};
-use crate::client::released::{ClientError, TopicView};
 
 /// Only one record of each partition is needed. A first batch that is larger is still returned.
 const PARTITION_FETCH_SIZE: i32 = 16 << 10;
@@ -90,14 +90,12 @@ impl Admin {
                 }
                 Some(_) => KafkaErrorCode::LEADER_NOT_AVAILABLE,
                 // A deleted topic can stay in an assignment until the next rebalance.
-                None if topic.kafka_code() == KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+                None if topic.error == KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                     continue;
                 }
-                None => topic.kafka_code(),
+                None => topic.error,
             };
-            lag.error = CallError::check(code.code(), || key.to_string(), None)
-                .err()
-                .map(ClientError::from);
+            lag.error = ClientError::check(code.code(), || key.to_string(), None).err();
         }
         if available.is_empty() {
             return;
@@ -166,7 +164,7 @@ impl Admin {
                     for (key, lag) in pending {
                         let code = KafkaErrorCode::REQUEST_TIMED_OUT;
                         let message = Some("cannot fetch the first unconsumed record");
-                        lag.error = Some(CallError::broker(key.to_string(), code, message).into());
+                        lag.error = Some(ClientError::broker(key.to_string(), code, message));
                     }
                     return;
                 }

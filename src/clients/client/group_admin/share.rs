@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::Api;
 use ringlog_base::protocol::latest::DescribeShareGroupOffsetsRequest;
 use ringlog_base::protocol::latest::describe_share_group_offsets_request as offsets_request;
 use ringlog_base::protocol::messages::alter_share_group_offsets_request::{
@@ -53,9 +54,7 @@ impl Admin {
         let request =
             |_| ShareGroupDescribeRequest::default().with_group_ids(vec![coordinator.group_id()]);
         let group = match coordinator.call(request).await {
-            Err(error) if error.broker_code() == Some(KafkaErrorCode::UNSUPPORTED_VERSION) => {
-                return Err(not_found());
-            }
+            Err(error) if error.is_unsupported(Api::ShareGroupDescribe) => return Err(not_found()),
             response => response?.groups.pop(),
         };
         let group = group.ok_or_else(|| GroupError::omitted(coordinator.subject()))?;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::protocol::Api;
 use ringlog_base::protocol::latest::StreamsGroupDescribeRequest;
 use ringlog_base::protocol::latest::streams_group_describe_response::{Assignment, DescribedGroup};
 use ringlog_base::types::KafkaErrorCode;
@@ -22,7 +23,7 @@ impl Admin {
             |_| StreamsGroupDescribeRequest::default().with_group_ids(vec![coordinator.group_id()]);
         let not_found = || GroupError::NotFound(group_id.to_owned());
         let group = match coordinator.call(request).await {
-            Err(error) if error.broker_code() == Some(KafkaErrorCode::UNSUPPORTED_VERSION) => {
+            Err(error) if error.is_unsupported(Api::StreamsGroupDescribe) => {
                 return Err(not_found());
             }
             response => response?.groups.pop(),

@@ -12,7 +12,7 @@ use ringlog_base::batch::{
 use ringlog_base::types::{Monotonic, Offset, PartitionIndex, Timestamp};
 use ringlog_runtime::io::{Notify, Permit};
 
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 /// Byte positions of fields in a sealed batch (see [`ringlog_base::batch`]).
 const CRC_POSITION: usize = 17;

@@ -7,7 +7,7 @@ use super::interceptor::ProducerInterceptor;
 use super::options::ProducerOptions;
 use super::partitioner::Partitioner;
 use super::producer_handle::Producer;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 use crate::client::routing::Client;
 
 /// Kafka's default for `transaction.timeout.ms`.

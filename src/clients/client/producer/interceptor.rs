@@ -7,7 +7,7 @@ use ringlog_base::types::{PartitionIndex, Timestamp};
 
 use super::batch::RecordMetadata;
 use super::producer_handle::ProducerRecord;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 /// Observes, changes or rejects a producer's records, like Kafka's `ProducerInterceptor`.
 ///

@@ -10,9 +10,9 @@ use super::accumulator::Partition;
 use super::partitioner::StickyPartitioner;
 use super::sender::{Shared, TopicState, Wake};
 use crate::client::backoff::Backoff;
+use crate::client::cluster_view::TopicView;
 use crate::client::connection::Connection;
-use crate::client::error::CallError;
-use crate::client::released::TopicView;
+use crate::client::error::ClientError;
 
 /// The producer id.
 pub(super) enum Identity {
@@ -21,7 +21,7 @@ pub(super) enum Identity {
     Asked,
     Known(ProducerId),
     /// The broker has rejected the request for one.
-    Refused(CallError),
+    Refused(ClientError),
 }
 
 /// Our connection to a leader.
@@ -132,7 +132,7 @@ impl Shared {
             backoff: self.client.reconnect_backoff(),
         });
         if let Some(connection) = &broker.connection {
-            let Some(error) = connection.end_reason() else {
+            let Some(error) = connection.ended() else {
                 return Some(connection.clone());
             };
             broker.connection = None;
@@ -176,13 +176,13 @@ impl Shared {
         blocked_since.is_none_or(|since| now.since(since) <= timeout)
     }
 
-    fn opened(&self, node: NodeId, result: Result<Connection, CallError>) {
+    fn opened(&self, node: NodeId, result: Result<Connection, ClientError>) {
         let now = self.reactor.now();
         let mut brokers = self.brokers.borrow_mut();
         // The broker's entry is gone because the producer was closed meanwhile.
         let Some(broker) = brokers.get_mut(&node) else {
             if let Ok(connection) = result {
-                connection.end(CallError::Closed);
+                connection.close(ClientError::Closed);
             }
             return;
         };
@@ -202,7 +202,7 @@ impl Shared {
     }
 
     /// Fails the waiting batches of the partitions that `node` leads.
-    fn give_up_on_leader(&self, node: NodeId, error: &CallError) {
+    fn give_up_on_leader(&self, node: NodeId, error: &ClientError) {
         let mut led: Vec<Rc<Partition>> = Vec::new();
         for topic in self.topics.borrow().values() {
             let partitions = topic.partitions.borrow();
@@ -262,7 +262,7 @@ impl Shared {
 }
 
 async fn open_connection(shared: Rc<Shared>, node: NodeId) {
-    let result = shared.client.open_node(node).await;
+    let result = shared.client.open(node).await;
     if let Err(error) = &result
         && error.is_authentication_failure()
     {
@@ -294,16 +294,16 @@ async fn ask_identity(shared: Rc<Shared>) {
     shared.work.notify_all();
 }
 
-async fn init_producer_id(shared: &Shared) -> Result<(ProducerId, ProducerEpoch), CallError> {
+async fn init_producer_id(shared: &Shared) -> Result<(ProducerId, ProducerEpoch), ClientError> {
     let connection = shared.client.any_connection().await?;
-    let version = connection.negotiate(Api::InitProducerId, i16::MAX)?;
+    let version = connection.version(Api::InitProducerId, i16::MAX)?;
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(i32::MAX)
         .with_producer_id((-1).into())
         .with_producer_epoch(-1);
-    let response = connection.request(version, &request).await?;
-    CallError::check(
+    let response = connection.call(version, &request).await?;
+    ClientError::check(
         response.error_code,
         || "InitProducerId request".into(),
         None,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ringlog_base::batch::Compression;
 
 use super::batch::BatchReport;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 /// The most requests in flight with which a broker can detect an idempotent producer's duplicates,
 /// because it remembers five batches.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ringlog_base::types::PartitionIndex;
 
 use super::producer_handle::ProducerRecord;
-use crate::client::released::TopicView;
+use crate::client::cluster_view::TopicView;
 
 /// From this many partitions on, sampling is cheaper than weighing all of them.
 pub(super) const SAMPLED_PARTITION_COUNT_MIN: usize = 64;

@@ -17,7 +17,7 @@ use super::partitioner::{SAMPLED_PARTITION_COUNT_MIN, partition_for_key};
 use super::sender::{Shared, TopicState};
 use super::transaction_error::TransactionError;
 use super::transaction_state::Transactions;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 use crate::client::routing::Client;
 
 /// A sending task yields to other tasks, including the sender, after this many bytes.
@@ -184,7 +184,7 @@ impl TopicProducer {
             false => Box::pin(self.send_intercepted(record)).await,
         };
         if let (Some(transactions), Err(error)) = (transactions, &sent) {
-            transactions.fail(TransactionError::from_client(error.kafka_code(), error));
+            transactions.fail(TransactionError::from_client(error));
         }
         sent
     }

@@ -12,7 +12,7 @@ use ringlog_base::types::{KafkaErrorCode, TopicId};
 
 use super::accumulator::Partition;
 use super::batch::{Acknowledged, Batch};
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 
 /// The first version that identifies topics only by ID.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -29,14 +29,14 @@ pub(super) struct Sent {
 pub(super) enum Verdict {
     Acknowledged(Acknowledged),
     /// Send it again.
-    Retry(CallError),
+    Retry(ClientError),
     /// Send it again under a new epoch: the broker does not know the sequence before it.
-    Restart(CallError),
+    Restart(ClientError),
     /// Send it again soon: the previous transaction is still being completed.
-    Postpone(CallError),
+    Postpone(ClientError),
     /// Send it again in two parts: it is too large for the topic.
     Halve,
-    GiveUp(CallError),
+    GiveUp(ClientError),
 }
 
 /// Returns the newest version that can express these batches.
@@ -150,7 +150,7 @@ fn verdict(part: &PartitionProduceResponse, sent: &Sent) -> Verdict {
     let record_fault = record_fault.and_then(|fault| fault.batch_index_error_message.as_deref());
     let message = part.error_message.as_deref().or(record_fault);
     let subject = || format!("{}-{}", sent.partition.topic.name, sent.partition.index);
-    let Err(error) = CallError::check(part.error_code, subject, message) else {
+    let Err(error) = ClientError::check(part.error_code, subject, message) else {
         return Verdict::Acknowledged(Acknowledged {
             base_offset: part.base_offset,
             log_append_time: (part.log_append_time_ms >= 0).then_some(part.log_append_time_ms),
@@ -189,7 +189,7 @@ fn verdict(part: &PartitionProduceResponse, sent: &Sent) -> Verdict {
 
 /// Returns whether a batch may be stored despite this error. That includes NOT_LEADER_OR_FOLLOWER,
 /// because leadership may have ended after the append.
-pub(super) fn leaves_doubt(error: &CallError) -> bool {
+pub(super) fn leaves_doubt(error: &ClientError) -> bool {
     !matches!(
         error.kafka_code(),
         Some(

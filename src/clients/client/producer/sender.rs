@@ -19,8 +19,8 @@ use super::partitioner::StickyPartitioner;
 use super::request::Sent;
 use super::transaction_state::Transactions;
 use crate::client::backoff::Backoff;
-use crate::client::error::CallError;
-use crate::client::released::TopicView;
+use crate::client::cluster_view::TopicView;
+use crate::client::error::ClientError;
 use crate::client::routing::Client;
 
 /// Such a request is written before the next one is compressed and checksummed. The broker can then
@@ -328,12 +328,12 @@ impl Shared {
         by_leader
     }
 
-    fn expired(&self, batch: &Batch) -> CallError {
+    fn expired(&self, batch: &Batch) -> ClientError {
         let reason = batch
             .last_fault
             .clone()
             .or_else(|| self.obstacle.borrow().clone());
-        CallError::DeliveryTimeout {
+        ClientError::DeliveryTimeout {
             timeout: self.options.delivery_timeout,
             reason: reason
                 .unwrap_or_else(|| "the broker has not responded to earlier requests".into()),

@@ -14,8 +14,7 @@ use super::request::{Answers, Sent, Verdict, leaves_doubt, request_parts, versio
 use super::sender::{Shared, Wake};
 use super::transaction_requests::{CONCURRENT_BACKOFF, PRODUCE_V2_FROM};
 use crate::client::connection::{Answer, Connection};
-use crate::client::error::CallError;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 impl Shared {
     /// Sends a request, and spawns a task that awaits its response.
@@ -33,7 +32,7 @@ impl Shared {
                 .encode(version, correlation_id, Some(client_id))
                 .map_err(Unencodable::from)
         };
-        let retry = |error: CallError| Verdict::Retry(error);
+        let retry = |error: ClientError| Verdict::Retry(error);
         let shared = Rc::clone(self);
         if self.options.acks == Acks::None {
             match connection.send_unanswered(&encode) {
@@ -63,10 +62,14 @@ impl Shared {
     }
 
     /// Selects the request's version, which also determines the transaction protocol.
-    fn produce_version(&self, connection: &Connection, batches: &[Sent]) -> Result<i16, CallError> {
-        let version = connection.negotiate(Api::Produce, version_max(batches))?;
+    fn produce_version(
+        &self,
+        connection: &Connection,
+        batches: &[Sent],
+    ) -> Result<i16, ClientError> {
+        let version = connection.version(Api::Produce, version_max(batches))?;
         match self.transactions.as_ref().map(|it| it.is_v2.get()) {
-            Some(false) => connection.negotiate(Api::Produce, PRODUCE_V2_FROM - 1),
+            Some(false) => connection.version(Api::Produce, PRODUCE_V2_FROM - 1),
             Some(true) if version < PRODUCE_V2_FROM => Err(connection.lacks(Api::Produce)),
             _ => Ok(version),
         }
@@ -74,7 +77,7 @@ impl Shared {
 
     /// Settles the batches of a request that has no response.
     fn settle_written(&self, connection: &Connection, batches: Vec<Sent>, is_written: bool) {
-        let error = || connection.end_reason().unwrap_or(CallError::Closed);
+        let error = || connection.ended().unwrap_or(ClientError::Closed);
         self.settle_all(batches, || match is_written {
             true => Verdict::Acknowledged(Acknowledged {
                 base_offset: -1,
@@ -113,13 +116,13 @@ impl Shared {
         let mut has_failed = false;
         for (sent, id) in batches.into_iter().zip(ids) {
             let verdict = answers.verdict(&sent, id).unwrap_or_else(|| {
-                let error = CallError::malformed(
+                let error = ClientError::malformed(
                     connection.peer(),
                     Api::Produce,
                     "a requested partition is missing",
                 );
                 // A broker that omits a partition cannot be trusted with the rest.
-                connection.end(error.clone());
+                connection.close(error.clone());
                 Verdict::Retry(error)
             });
             has_failed |= !matches!(
@@ -154,7 +157,7 @@ impl Shared {
             Verdict::Retry(_) | Verdict::Restart(_) | Verdict::Postpone(_) | Verdict::Halve
                 if self.is_closed.get() =>
             {
-                Verdict::GiveUp(CallError::Closed)
+                Verdict::GiveUp(ClientError::Closed)
             }
             // Only the coordinator can give a transactional producer a new epoch.
             Verdict::Restart(error) if self.transactions.is_some() => Verdict::GiveUp(error),
@@ -211,7 +214,7 @@ impl Shared {
         &self,
         partition: &Partition,
         batch: Batch,
-        result: Result<Acknowledged, CallError>,
+        result: Result<Acknowledged, ClientError>,
     ) {
         if let (Some(transactions), Err(error)) = (&self.transactions, &result) {
             transactions.batch_failed(&batch, error);
@@ -219,7 +222,7 @@ impl Shared {
         let now = self.reactor.now();
         batch.settle(
             &partition.topic.name,
-            result.map_err(ClientError::from),
+            result,
             now,
             self.options.on_batch.as_deref(),
         );
@@ -231,7 +234,7 @@ impl Shared {
     }
 
     /// Gives up everything that is not in flight.
-    pub(super) fn give_up_waiting(&self, error: &CallError) {
+    pub(super) fn give_up_waiting(&self, error: &ClientError) {
         let topics = self.topics.borrow();
         for state in topics.values() {
             for partition in &*state.partitions.borrow() {
@@ -246,10 +249,10 @@ impl Shared {
 
     /// Gives up all waiting and in-flight batches, after the producer was closed.
     pub(super) fn shut_down(&self) {
-        self.give_up_waiting(&CallError::Closed);
+        self.give_up_waiting(&ClientError::Closed);
         let brokers = std::mem::take(&mut *self.brokers.borrow_mut());
         for connection in brokers.into_values().filter_map(|broker| broker.connection) {
-            connection.end(CallError::Closed);
+            connection.close(ClientError::Closed);
         }
     }
 }

@@ -3,7 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use ringlog_base::protocol::Api;
 use ringlog_base::types::KafkaErrorCode;
+
+use crate::client::error::ClientError;
 
 /// What an application may do after a [`TransactionError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +93,16 @@ impl TransactionError {
     }
 
     /// Classifies the failure of a record or a request that will not be retried.
-    pub(super) fn from_client(code: Option<KafkaErrorCode>, error: &dyn fmt::Display) -> Self {
+    pub(super) fn from_client(error: &ClientError) -> Self {
+        let code = match error {
+            // The broker issues producer IDs, but has no transactions.
+            ClientError::UnsupportedApi {
+                api:
+                    Api::AddPartitionsToTxn | Api::AddOffsetsToTxn | Api::TxnOffsetCommit | Api::EndTxn,
+                ..
+            } => Some(KafkaErrorCode::UNSUPPORTED_VERSION),
+            _ => error.kafka_code(),
+        };
         let code = code.map(KafkaErrorCode::code);
         TransactionError {
             kind: code.map_or(TransactionErrorKind::Abortable, kind_of),

@@ -21,7 +21,7 @@ use super::transaction_state::Transactions;
 use crate::client::admin::topic_name;
 use crate::client::consumer::{GroupMetadata, Offsets};
 use crate::client::coordinator::{Coordinator, GroupRequest};
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 
 /// The pause after CONCURRENT_TRANSACTIONS, which lasts only while the previous transaction's
 /// markers are written. The Java producer uses the same value.
@@ -53,7 +53,7 @@ impl Transactions {
         self.init_producer_id(deadline).await?;
         let connection = self.coordinator.connection();
         self.is_v2.set(connection.is_some_and(|connection| {
-            let version = connection.negotiate(Api::EndTxn, i16::MAX);
+            let version = connection.version(Api::EndTxn, i16::MAX);
             connection.transaction_version() >= 2
                 && version.is_ok_and(|version| version >= COORDINATOR_V2_FROM)
         }));
@@ -223,17 +223,14 @@ impl Transactions {
             let Some(result) = reactor.timeout(deadline - reactor.now(), attempt).await else {
                 break;
             };
-            if matches!(result, Ok(_) | Err(CallError::Broker { .. })) {
+            if matches!(result, Ok(_) | Err(ClientError::Broker { .. })) {
                 self.unanswered_count
                     .update(|count| count.saturating_sub(1));
             }
             let (error, pause) = match result {
                 Err(error) => {
                     let pause = error.is_retriable().then(|| backoff.next(reactor));
-                    (
-                        TransactionError::from_client(error.kafka_code(), &error),
-                        pause,
-                    )
+                    (TransactionError::from_client(&error), pause)
                 }
                 Ok(response) => {
                     let Some(error) = first_error::<R>(&response) else {

@@ -12,7 +12,7 @@ use super::accumulator::Partition;
 use super::batch::Batch;
 use super::transaction_error::{TransactionError, TransactionErrorKind};
 use crate::client::coordinator::Coordinator;
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 use crate::client::routing::Client;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,33 +128,33 @@ impl Transactions {
     }
 
     /// Returns the error for the batches that wait, if the transaction can no longer commit.
-    pub(super) fn cancellation(&self) -> Option<CallError> {
+    pub(super) fn cancellation(&self) -> Option<ClientError> {
         let reason = match &*self.failure.borrow() {
             Some(error) => format!("the transaction has failed: {error}"),
             None if self.phase.get() == Phase::Aborting => "the transaction was aborted".to_owned(),
             None => return None,
         };
-        Some(CallError::Invalid(reason.into()))
+        Some(ClientError::Invalid(reason.into()))
     }
 
     /// Admits a record to the open transaction, which cannot end until the guard is dropped.
-    pub(super) fn start_send(&self) -> Result<Sending<'_>, CallError> {
+    pub(super) fn start_send(&self) -> Result<Sending<'_>, ClientError> {
         if let Some(error) = self.cancellation() {
             return Err(error);
         }
         if self.phase.get() != Phase::Open {
             let reason = "a producer with a transactional.id can send only in an open transaction";
-            return Err(CallError::Invalid(reason.into()));
+            return Err(ClientError::Invalid(reason.into()));
         }
         self.sending_count.update(|count| count + 1);
         Ok(Sending(self))
     }
 
-    pub(super) fn batch_failed(&self, batch: &Batch, error: &CallError) {
+    pub(super) fn batch_failed(&self, batch: &Batch, error: &ClientError) {
         if batch.producer.is_some() {
             self.has_sequence_gap.set(true);
         }
-        self.fail(TransactionError::from_client(error.kafka_code(), error));
+        self.fail(TransactionError::from_client(error));
     }
 
     /// Returns whether a partition's batches may be sent without an AddPartitionsToTxn request.

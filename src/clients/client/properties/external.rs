@@ -8,7 +8,7 @@ use ringlog_settings::config::{Host, client_names as names};
 use ringlog_settings::security::machine;
 
 use super::{ClientProperties, Entry, invalid};
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 /// A value in which config provider references are resolved.
 #[derive(Clone)]

@@ -1,8 +1,8 @@
 //! The producer properties that a [`ProducerBuilder`] applies.
 
 use super::{ClientProperties, ClientRole};
+use crate::client::error::ClientError;
 use crate::client::producer::{Producer, ProducerBuilder, ProducerOptions, RoundRobinPartitioner};
-use crate::client::released::ClientError;
 
 /// The only partitioner class that Kafka 4.1 ships.
 const ROUND_ROBIN_CLASS: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";

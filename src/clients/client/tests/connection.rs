@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::protocol::messages::MetadataRequest;
 use ringlog_runtime::io::sim::{FaultPlan, MachineId, PACKET_DELAY_MAX, SimOptions, Simulation};
 
@@ -19,7 +19,7 @@ fn an_old_broker_is_asked_again_in_the_version_it_knows() {
             let address = BrokerAddress::parse(ADDRESS).unwrap();
             let connection = Connection::open(&reactor, &address, &options()).await;
             let connection = connection.unwrap_or_else(|error| panic!("v{known}: {error}"));
-            assert!(connection.version(ApiKey::Produce, i16::MAX).is_ok());
+            assert!(connection.version(Api::Produce, i16::MAX).is_ok());
         });
     }
 }

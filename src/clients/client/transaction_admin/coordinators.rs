@@ -13,7 +13,7 @@ use ringlog_base::types::{KafkaErrorCode, NodeId, Timestamp, TopicPartition};
 use super::error::{TransactionAdminError, check_retriable, omitted, subject_of};
 use crate::client::admin::{Admin, millis};
 use crate::client::connection::Connection;
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 
 /// The `key_type` of a transactional ID in FindCoordinator.
 const TRANSACTION_KEY_TYPE: i8 = 1;
@@ -86,7 +86,7 @@ impl Admin {
     ) -> Result<Vec<TransactionListing>, TransactionAdminError> {
         let listed = self.read(|| async move {
             let mut listed = BTreeMap::new();
-            for &node in self.client.refresh_view().await?.brokers.keys() {
+            for &node in self.client.refresh().await?.brokers.keys() {
                 for listing in self.list_transactions_of(node, filter).await? {
                     listed.insert(listing.transactional_id.clone(), listing);
                 }
@@ -100,9 +100,9 @@ impl Admin {
         &self,
         node: NodeId,
         filter: &TransactionFilter,
-    ) -> Result<Vec<TransactionListing>, CallError> {
+    ) -> Result<Vec<TransactionListing>, ClientError> {
         let connection = self.client.connection(node).await?;
-        let version = connection.negotiate_for::<ListTransactionsRequest>(i16::MAX)?;
+        let version = connection.version_of::<ListTransactionsRequest>(i16::MAX)?;
         if (filter.older_than.is_some() && version < 1)
             || (filter.id_pattern.is_some() && version < 2)
         {
@@ -120,16 +120,16 @@ impl Admin {
             )
             .with_duration_filter(filter.older_than.map_or(-1, age_ms))
             .with_transactional_id_pattern(filter.id_pattern.as_deref().map(text));
-        let response = connection.request(version, &request).await?;
+        let response = connection.call(version, &request).await?;
         if response.error_code == KafkaErrorCode::INVALID_REGULAR_EXPRESSION.code() {
             let message = "the pattern for transactional IDs is not a valid regular expression";
-            return Err(CallError::Invalid(message.into()));
+            return Err(ClientError::Invalid(message.into()));
         }
         let subject = || format!("ListTransactions request to broker {node}");
-        CallError::check(response.error_code, subject, None)?;
+        ClientError::check(response.error_code, subject, None)?;
         if let Some(state) = response.unknown_state_filters.first() {
             let message = format!("`{state}` is not a transaction state");
-            return Err(CallError::Invalid(message.into()));
+            return Err(ClientError::Invalid(message.into()));
         }
         let listings = response
             .transaction_states
@@ -153,9 +153,9 @@ impl Admin {
         let subject = || subject_of(transactional_id);
         let described = self.read(|| async move {
             let (node, connection) = self.transaction_coordinator(transactional_id).await?;
-            let version = connection.negotiate_for::<DescribeTransactionsRequest>(i16::MAX)?;
+            let version = connection.version_of::<DescribeTransactionsRequest>(i16::MAX)?;
             let state = connection
-                .request(version, request)
+                .call(version, request)
                 .await?
                 .transaction_states
                 .pop();
@@ -197,8 +197,8 @@ impl Admin {
             .with_transaction_timeout_ms(millis(timeout).max(1));
         let response = self.read(|| async move {
             let (_, connection) = self.transaction_coordinator(transactional_id).await?;
-            let version = connection.negotiate_for::<InitProducerIdRequest>(i16::MAX)?;
-            let response = connection.request(version, request).await?;
+            let version = connection.version_of::<InitProducerIdRequest>(i16::MAX)?;
+            let response = connection.call(version, request).await?;
             check_retriable(response.error_code, || subject_of(transactional_id))?;
             Ok(response)
         });
@@ -214,19 +214,19 @@ impl Admin {
     async fn transaction_coordinator(
         &self,
         transactional_id: &str,
-    ) -> Result<(NodeId, Connection), CallError> {
+    ) -> Result<(NodeId, Connection), ClientError> {
         let connection = self.client.any_connection().await?;
-        let version = connection.negotiate_for::<FindCoordinatorRequest>(SINGLE_KEY_VERSION_MAX)?;
+        let version = connection.version_of::<FindCoordinatorRequest>(SINGLE_KEY_VERSION_MAX)?;
         let request = FindCoordinatorRequest::default()
             .with_key(text(transactional_id))
             .with_key_type(TRANSACTION_KEY_TYPE);
-        let found = connection.request(version, &request).await?;
+        let found = connection.call(version, &request).await?;
         let subject = || subject_of(transactional_id);
-        CallError::check(found.error_code, subject, None)?;
+        ClientError::check(found.error_code, subject, None)?;
         let node = found.node_id.0;
         if !self.client.view().brokers.contains_key(&node) {
             // The retry refreshes the list of brokers.
-            CallError::check(
+            ClientError::check(
                 KafkaErrorCode::COORDINATOR_NOT_AVAILABLE.code(),
                 subject,
                 None,

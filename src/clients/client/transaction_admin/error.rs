@@ -2,8 +2,7 @@
 
 use ringlog_base::types::{KafkaErrorCode, Offset, TopicPartition};
 
-use crate::client::error::CallError;
-use crate::client::released::ClientError;
+use crate::client::error::ClientError;
 
 /// An error of a transaction admin call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,12 +21,6 @@ pub enum TransactionAdminError {
     Rejected { subject: String, code: i16 },
     #[error(transparent)]
     Client(#[from] ClientError),
-}
-
-impl From<CallError> for TransactionAdminError {
-    fn from(error: CallError) -> TransactionAdminError {
-        TransactionAdminError::Client(error.into())
-    }
 }
 
 impl TransactionAdminError {
@@ -54,24 +47,24 @@ pub(super) fn subject_of(transactional_id: &str) -> String {
 pub(super) fn check_retriable(
     code: i16,
     subject: impl FnOnce() -> String,
-) -> Result<(), CallError> {
+) -> Result<(), ClientError> {
     if code == KafkaErrorCode::CONCURRENT_TRANSACTIONS.code() {
         let message = "its previous transaction has not completed yet";
-        return CallError::check(
+        return ClientError::check(
             KafkaErrorCode::REQUEST_TIMED_OUT.code(),
             subject,
             Some(message),
         );
     }
     match KafkaErrorCode::from_code(code).is_retriable() {
-        true => CallError::check(code, subject, None),
+        true => ClientError::check(code, subject, None),
         false => Ok(()),
     }
 }
 
 /// Returns the error for a response that lacks a requested entry.
-pub(super) fn omitted(subject: String) -> CallError {
-    CallError::Broker {
+pub(super) fn omitted(subject: String) -> ClientError {
+    ClientError::Broker {
         subject: subject.into(),
         code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
         message: Some("the broker's response omits it".into()),

@@ -17,8 +17,8 @@ use ringlog_base::types::{
 use super::coordinators::TransactionFilter;
 use super::error::{TransactionAdminError, check_retriable, omitted};
 use crate::client::admin::{Admin, leader_of, topic_name};
-use crate::client::error::CallError;
-use crate::client::released::{PartitionView, TopicView};
+use crate::client::cluster_view::{PartitionView, TopicView};
+use crate::client::error::ClientError;
 
 const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 
@@ -56,7 +56,7 @@ impl Admin {
         let open = self.read(|| async move {
             let names = topic.as_ref().map(std::slice::from_ref);
             let mut open = Vec::new();
-            for (leader, partitions) in by_leader(&self.topic_views(names).await?)? {
+            for (leader, partitions) in by_leader(&self.describe_topics(names).await?)? {
                 for chunk in partitions.chunks(PARTITIONS_PER_REQUEST_MAX) {
                     open.extend(self.open_transactions_at(leader, chunk).await?);
                 }
@@ -96,7 +96,7 @@ impl Admin {
         &self,
         leader: NodeId,
         partitions: &[TopicPartition],
-    ) -> Result<Vec<OpenTransaction>, CallError> {
+    ) -> Result<Vec<OpenTransaction>, ClientError> {
         let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|run| {
             TopicRequest::default()
                 .with_name(topic_name(&run[0].topic))
@@ -104,14 +104,14 @@ impl Admin {
         });
         let request = DescribeProducersRequest::default().with_topics(topics.collect());
         let connection = self.client.connection(leader).await?;
-        let version = connection.negotiate_for::<DescribeProducersRequest>(i16::MAX)?;
+        let version = connection.version_of::<DescribeProducersRequest>(i16::MAX)?;
         let mut open = Vec::new();
-        for topic in connection.request(version, &request).await?.topics {
+        for topic in connection.call(version, &request).await?.topics {
             let name: Arc<str> = topic.name.0.as_str().into();
             for described in topic.partitions {
                 let partition = TopicPartition::new(Arc::clone(&name), described.partition_index);
                 let message = described.error_message.as_deref();
-                CallError::check(described.error_code, || partition.to_string(), message)?;
+                ClientError::check(described.error_code, || partition.to_string(), message)?;
                 let producers = described.active_producers.iter();
                 let producers = producers.filter(|it| it.current_txn_start_offset >= 0);
                 open.extend(producers.map(|producer| OpenTransaction {
@@ -172,7 +172,7 @@ impl Admin {
         if self.read(|| self.coordinator_leaders()).await? != leaders {
             let message = Some("a coordinator moved during the search; try again");
             let subject = || TRANSACTION_STATE_TOPIC.to_owned();
-            CallError::check(KafkaErrorCode::NOT_COORDINATOR.code(), subject, message)?;
+            ClientError::check(KafkaErrorCode::NOT_COORDINATOR.code(), subject, message)?;
         }
         let mut coordinated = BTreeSet::new();
         for listing in listed {
@@ -187,11 +187,13 @@ impl Admin {
     }
 
     /// Returns the leader and leader epoch of each partition of `__transaction_state`.
-    async fn coordinator_leaders(&self) -> Result<Vec<(NodeId, LeaderEpoch)>, CallError> {
-        let mut topics = self.topic_views(Some(&[TRANSACTION_STATE_TOPIC])).await?;
+    async fn coordinator_leaders(&self) -> Result<Vec<(NodeId, LeaderEpoch)>, ClientError> {
+        let mut topics = self
+            .describe_topics(Some(&[TRANSACTION_STATE_TOPIC]))
+            .await?;
         let topic = topics
             .pop()
-            .filter(|it| it.kafka_code() != KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+            .filter(|it| it.error != KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         let Some(topic) = topic else {
             return Ok(Vec::new());
         };
@@ -226,8 +228,8 @@ impl Admin {
         let code = self.change(|| async move {
             let leader = leader_of(&self.client.view(), topic, partition)?;
             let connection = self.client.connection(leader).await?;
-            let version = connection.negotiate_for::<WriteTxnMarkersRequest>(i16::MAX)?;
-            let markers = connection.request(version, request).await?.markers;
+            let version = connection.version_of::<WriteTxnMarkersRequest>(i16::MAX)?;
+            let markers = connection.call(version, request).await?.markers;
             let topics = markers.into_iter().flat_map(|marker| marker.topics);
             let result = topics.flat_map(|topic| topic.partitions).next();
             let code = result.ok_or_else(|| omitted(subject()))?.error_code;
@@ -244,7 +246,7 @@ impl Admin {
     }
 }
 
-fn by_leader(topics: &[TopicView]) -> Result<BTreeMap<NodeId, Vec<TopicPartition>>, CallError> {
+fn by_leader(topics: &[TopicView]) -> Result<BTreeMap<NodeId, Vec<TopicPartition>>, ClientError> {
     let mut by_leader = BTreeMap::<_, Vec<_>>::new();
     for topic in topics {
         for partition in checked_partitions(topic)? {
@@ -258,12 +260,12 @@ fn by_leader(topics: &[TopicView]) -> Result<BTreeMap<NodeId, Vec<TopicPartition
     Ok(by_leader)
 }
 
-fn checked_partitions(topic: &TopicView) -> Result<&[PartitionView], CallError> {
-    if topic.kafka_code() == KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+fn checked_partitions(topic: &TopicView) -> Result<&[PartitionView], ClientError> {
+    if topic.error == KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
         let message = format!("topic `{}` does not exist", topic.name);
-        return Err(CallError::Invalid(message.into()));
+        return Err(ClientError::Invalid(message.into()));
     }
-    CallError::check(
+    ClientError::check(
         topic.error.code(),
         || format!("topic `{}`", topic.name),
         None,
@@ -271,8 +273,8 @@ fn checked_partitions(topic: &TopicView) -> Result<&[PartitionView], CallError> 
     Ok(&topic.partitions)
 }
 
-fn leader(topic: &TopicView, partition: &PartitionView) -> Result<NodeId, CallError> {
-    partition.leader.ok_or_else(|| CallError::Broker {
+fn leader(topic: &TopicView, partition: &PartitionView) -> Result<NodeId, ClientError> {
+    partition.leader.ok_or_else(|| ClientError::Broker {
         subject: format!("{}-{}", topic.name, partition.partition).into(),
         code: KafkaErrorCode::LEADER_NOT_AVAILABLE,
         message: None,

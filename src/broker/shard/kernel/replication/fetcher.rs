@@ -453,7 +453,7 @@ fn records_size(response: &FetchResponse) -> usize {
 }
 
 fn fetch_version(connection: &Connection) -> Result<i16, RoundError> {
-    match connection.api_version(Api::Fetch, FETCH_VERSION_MAX) {
+    match connection.version(Api::Fetch, FETCH_VERSION_MAX) {
         Ok(version @ FETCH_VERSION_MIN..) => Ok(version),
         _ => Err(RoundError::OldLeader {
             peer: connection.peer().to_string(),

@@ -330,7 +330,7 @@ impl Fetcher {
         let request = ListOffsetsRequest::default()
             .with_replica_id((-1).into())
             .with_topics(topics.collect());
-        let version = connection.api_version(Api::ListOffsets, 6)?;
+        let version = connection.version(Api::ListOffsets, 6)?;
         let response = connection.call(version, &request).await?;
         let results = BTreeMap::from_iter(response.topics.iter().flat_map(|topic| {
             topic

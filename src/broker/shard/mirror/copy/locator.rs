@@ -157,7 +157,7 @@ fn leader_of<'a>(
 ) -> Result<(&'a BrokerAddress, LeaderEpoch), Setback> {
     let leaderless = || Setback::from(KafkaErrorCode::LEADER_NOT_AVAILABLE);
     let topic = view.topics.get(&copy.name.topic).ok_or_else(leaderless)?;
-    match topic.kafka_code() {
+    match topic.error {
         KafkaErrorCode::NONE => {}
         KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Err(MirrorStop::Deleted)?,
         error => Err(error)?,

@@ -11,7 +11,7 @@ use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 
 use super::state::Shared;
 use crate::client::admin::topic_name;
-use crate::client::consumer::error::{AttemptError, ConsumerError};
+use crate::client::consumer::error::ConsumerError;
 use crate::client::consumer::topics::INTERVAL_MIN;
 use crate::client::coordinator::Coordinator;
 
@@ -61,7 +61,7 @@ async fn send_heartbeats(shared: &Shared, coordinator: &Coordinator) {
             epoch = JOIN_EPOCH;
             assign(shared, BTreeSet::new());
         } else if !error.is_retriable() {
-            shared.report(error.into());
+            shared.report(error);
             // The next attempt follows the poll that returns the error.
             while shared.error.borrow().is_some() {
                 shared.membership_changed.notified().await;
@@ -77,7 +77,7 @@ async fn send(
     shared: &Shared,
     coordinator: &Coordinator,
     epoch: i32,
-) -> Result<ShareGroupHeartbeatResponse, AttemptError> {
+) -> Result<ShareGroupHeartbeatResponse, ConsumerError> {
     let build = |_: i16| {
         let topics: Vec<_> = shared
             .topics

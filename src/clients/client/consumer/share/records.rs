@@ -12,7 +12,7 @@ use ringlog_base::types::{Offset, TopicIdPartition, TopicPartition};
 use super::acknowledgements::{AcknowledgeType, GAP, Run};
 use super::session::Session;
 use crate::client::consumer::record::{ConsumerRecord, Cursor};
-use crate::client::error::CallError;
+use crate::client::error::ClientError;
 use crate::client::fetcher::FetchedPartition;
 
 /// A record that a [`ShareConsumer`](super::ShareConsumer) holds until it is acknowledged or its
@@ -62,7 +62,7 @@ pub(super) fn extract(
     crc_check: CrcCheck,
     decompressor: &mut Decompressor,
     records: &mut Vec<ShareRecord>,
-) -> Result<(), CallError> {
+) -> Result<(), ClientError> {
     let bytes = data.records.unwrap_or_default();
     let size = bytes.len();
     let (fetched, mut error) = FetchedPartition::from_batches(&source.partition, bytes, crc_check);
@@ -83,7 +83,7 @@ pub(super) fn extract(
                 Ok(Some(record)) => record,
                 Ok(None) => break,
                 Err(fault) => {
-                    error = Some(CallError::Corrupt {
+                    error = Some(ClientError::Corrupt {
                         subject: format!("{} at offset {next}", source.partition).into(),
                         reason: fault.to_string().into(),
                     });

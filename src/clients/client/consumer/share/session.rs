@@ -24,8 +24,8 @@ use super::records::{ShareRecord, Source, extract};
 use super::state::Shared;
 use crate::client::admin::millis;
 use crate::client::connection::Connection;
-use crate::client::consumer::error::{AttemptError, ConsumerError};
-use crate::client::error::CallError;
+use crate::client::consumer::error::ConsumerError;
+use crate::client::error::ClientError;
 
 const OPEN_EPOCH: i32 = 0;
 const CLOSE_EPOCH: i32 = -1;
@@ -114,15 +114,13 @@ impl Session {
         let connection = self.connection.borrow();
         let version = connection
             .as_ref()
-            .map(|it| it.negotiate_for::<ShareAcknowledgeRequest>(VERSION));
+            .map(|it| it.version_of::<ShareAcknowledgeRequest>(VERSION));
         matches!(version, Some(Ok(..VERSION)))
     }
 
     fn is_connected(&self) -> bool {
         let connection = self.connection.borrow();
-        connection
-            .as_ref()
-            .is_some_and(|it| it.end_reason().is_none())
+        connection.as_ref().is_some_and(|it| it.ended().is_none())
     }
 }
 
@@ -191,13 +189,13 @@ impl Driver {
     }
 
     /// Completes a request. After a failure the epoch is uncertain, so the session starts again.
-    fn conclude(&mut self, result: Result<(), AttemptError>) {
+    fn conclude(&mut self, result: Result<(), ConsumerError>) {
         match result {
             Ok(()) => self.epoch = self.epoch.checked_add(1).unwrap_or(1),
             Err(error) => {
                 self.end(&error);
                 if !error.is_retriable() {
-                    self.shared.report(error.into());
+                    self.shared.report(error);
                 }
             }
         }
@@ -245,19 +243,19 @@ impl Driver {
         self.shared.fail_acknowledgement(&runs.partition, &reason);
     }
 
-    async fn connection(&self) -> Result<Connection, CallError> {
+    async fn connection(&self) -> Result<Connection, ClientError> {
         let known = self.session.connection.borrow().clone();
         if let Some(connection) = known {
             return Ok(connection);
         }
-        let connection = self.shared.client.open_node(self.node).await?;
+        let connection = self.shared.client.open(self.node).await?;
         self.session.connection.replace(Some(connection.clone()));
         Ok(connection)
     }
 
-    async fn acknowledge(&mut self, epoch: i32) -> Result<(), AttemptError> {
+    async fn acknowledge(&mut self, epoch: i32) -> Result<(), ConsumerError> {
         let connection = self.connection().await?;
-        let version = connection.negotiate_for::<ShareAcknowledgeRequest>(VERSION)?;
+        let version = connection.version_of::<ShareAcknowledgeRequest>(VERSION)?;
         self.take_pending();
         let partitions = self.sent.iter().map(|(key, runs)| {
             let batches = runs.runs.iter().map(|run| {
@@ -282,7 +280,7 @@ impl Driver {
             .with_share_session_epoch(epoch)
             .with_is_renew_ack(has_renewals(&self.sent))
             .with_topics(topics.collect());
-        let response = connection.request(version, &request).await?;
+        let response = connection.call(version, &request).await?;
         let message = response.error_message.as_deref();
         ConsumerError::check(response.error_code, || self.shared.subject(), message)?;
         self.shared
@@ -300,19 +298,17 @@ impl Driver {
     }
 
     /// Returns whether the next fetch may follow at once.
-    async fn fetch(&mut self) -> Result<bool, AttemptError> {
+    async fn fetch(&mut self) -> Result<bool, ConsumerError> {
         let connection = self.connection().await?;
-        let version = connection.negotiate_for::<ShareFetchRequest>(VERSION)?;
+        let version = connection.version_of::<ShareFetchRequest>(VERSION)?;
         if version < VERSION && self.shared.options.acquire_mode == AcquireMode::RecordLimit {
             let message = "the broker lacks share.acquire.mode=record_limit; use batch_optimized";
-            return Err(ConsumerError::invalid(message).into());
+            return Err(ConsumerError::invalid(message));
         }
         self.take_pending();
         let request = self.fetch_request();
         let timeout = self.shared.client.options().request_timeout + self.shared.options.max_wait;
-        let response = connection
-            .request_within(version, &request, timeout)
-            .await?;
+        let response = connection.call_within(version, &request, timeout).await?;
         let message = response.error_message.as_deref();
         ConsumerError::check(response.error_code, || self.shared.subject(), message)?;
         self.shared
@@ -397,16 +393,14 @@ impl Driver {
                     partition: partition.clone(),
                 });
                 let (code, message) = (data.error_code, data.error_message.as_deref());
-                let checked = CallError::check(code, || partition.to_string(), message);
+                let checked = ClientError::check(code, || partition.to_string(), message);
                 let decompressor = &mut self.decompressor;
                 let read = || extract(&source, data, crc_check, decompressor, &mut records);
                 if let Err(error) = checked.and_then(|()| read()) {
                     has_failed = true;
                     if !KafkaErrorCode::error_of(code).is_some_and(|it| it.is_retriable()) {
-                        self.shared.report(ConsumerError::Fetch {
-                            partition,
-                            error: error.into(),
-                        });
+                        self.shared
+                            .report(ConsumerError::Fetch { partition, error });
                     }
                 }
             }

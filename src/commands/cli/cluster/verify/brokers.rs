@@ -248,7 +248,7 @@ impl<'a> Brokers<'a> {
             reactor.sleep(sent_at - now).await;
         }
         let connection = self.connection(broker).await?;
-        let version = connection.api_version(Api::Fetch, FETCH_VERSION)?;
+        let version = connection.version(Api::Fetch, FETCH_VERSION)?;
         let response = connection.call(version, &request).await?;
         check(response.error_code)?;
         let mut partitions = response.responses.into_iter().flat_map(|it| it.partitions);
@@ -273,7 +273,7 @@ impl<'a> Brokers<'a> {
             .with_replica_id(CONSUMER_REPLICA_ID.into())
             .with_topics(vec![topic]);
         let connection = self.connection(target.leader).await?;
-        let version = connection.api_version(Api::ListOffsets, LIST_OFFSETS_VERSION)?;
+        let version = connection.version(Api::ListOffsets, LIST_OFFSETS_VERSION)?;
         let response = connection.call(version, &request).await?;
         match response.topics.first().and_then(|it| it.partitions.first()) {
             Some(it) if it.error_code != 0 || it.offset >= 0 => {

@@ -114,7 +114,7 @@ async fn select(admin: &Admin, names: &[String]) -> Result<Vec<TopicView>> {
     let names = (!names.is_empty()).then_some(&names[..]);
     let topics = admin.describe_topics(names).await?;
     if let Some(topic) = topics.iter().find(|it| it.error.is_error()) {
-        bail!("topic `{}`: {}", topic.name, topic.kafka_code());
+        bail!("topic `{}`: {}", topic.name, topic.error);
     }
     if topics.is_empty() {
         bail!("the cluster has no topic that this user may describe");

@@ -229,7 +229,7 @@ impl Scan<'_, '_> {
         }
         self.described_at = self.client.reactor().now();
         self.topic_error = if topic.error.is_error() {
-            Some(Obstacle::new(Reason::Failed, topic.kafka_code()))
+            Some(Obstacle::new(Reason::Failed, topic.error))
         } else if topic.topic_id != self.topic.topic_id {
             Some(Obstacle::new(Reason::Failed, "the topic was recreated"))
         } else {
