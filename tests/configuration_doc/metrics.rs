@@ -8,9 +8,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use ringlog_base::metrics::{
-    Broker, DiskReport, GroupMetrics, GroupScrape, LogDirSpace, MirrorMetrics, ProcessLimits,
-    ReplicationScrape, RequestStage, ShardMetrics, SharePartitionMetrics, ShareScrape, StageClock,
-    disks_text, log_dir_space_text, mirrors_text, process_text, prometheus_text,
+    Broker, Buckets, DiskReport, GroupMetrics, GroupScrape, LogDirSpace, MirrorMetrics,
+    ProcessLimits, ReplicationScrape, RequestStage, ShardMetrics, SharePartitionMetrics,
+    ShareScrape, StageClock, disks_text, log_dir_space_text, mirrors_text, process_text,
+    prometheus_text,
 };
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
 
@@ -60,7 +61,7 @@ fn requests_text() -> String {
         log_dirs: &[("/data".to_owned(), Some(0))],
         api_name: |_| Some("Produce"),
     };
-    prometheus_text(&broker, &[metrics.snapshot()])
+    prometheus_text(&broker, &[metrics.snapshot()], Buckets::Fixed)
 }
 
 fn resources_text() -> String {

@@ -16,11 +16,19 @@ const MOD_RS_WITH_CODE: &[&str] = &[
     "src/broker/server/handlers/mod.rs",
 ];
 
-/// Types that only adapters may import, as (module, name, successor).
+/// Types that Ringlog uses only for programs, as (module, name, replacement).
 const REPLACED_TYPES: &[(&str, &str, &str)] = &[
     ("types", "ErrorCode", "KafkaErrorCode"),
     ("kafka_protocol", "ResponseError", "KafkaErrorCode"),
     ("kafka_protocol", "ParseResponseErrorCode", "KafkaErrorCode"),
+];
+
+/// The files that offer `ErrorCode` to programs.
+const ERROR_CODE_FILES: &[&str] = &[
+    "src/base/batch/error.rs",
+    "src/base/types/error_code.rs",
+    "src/client/lib.rs",
+    "src/clients/client/error.rs",
 ];
 
 pub(super) fn check(source: &Source) -> Vec<Finding> {
@@ -71,18 +79,17 @@ fn report(source: &Source, line: usize, text: String, findings: &mut Vec<Finding
     });
 }
 
-/// Integration tests are exempt, because they also stand for programs that use the released API.
+/// Integration tests are exempt, because they also stand for programs that use the public API.
 fn replaced_types(source: &Source, findings: &mut Vec<Finding>) {
-    let is_adapter = source.path.ends_with("/released.rs")
-        || source.path == "src/client/lib.rs"
-        || source.path == "src/clients/client/error.rs";
-    if !source.path.split('/').any(|part| part == "src") || is_adapter {
+    if !source.path.split('/').any(|part| part == "src")
+        || ERROR_CODE_FILES.contains(&&*source.path)
+    {
         return;
     }
     for path in source.paths() {
-        for (module, name, successor) in REPLACED_TYPES {
+        for (module, name, replacement) in REPLACED_TYPES {
             if path.segments.contains(module) && path.segments.contains(name) {
-                let text = format!("`{name}` belongs in a released.rs; use `{successor}`");
+                let text = format!("`{name}` lacks many codes; use `{replacement}`");
                 report(source, source.line(path.position), text, findings);
             }
         }
@@ -309,7 +316,7 @@ fn sides(source: &Source, findings: &mut Vec<Finding>) {
         "src/commands/cli/",
         "src/launcher/cli/",
         "src/main.rs",
-        // It only re-exports both.
+        // It only re-exports.
         "src/client/lib.rs",
     ];
     let exempt = may_choose

@@ -311,7 +311,7 @@ fn literals_and_comments_are_blanked() {
 }
 
 #[test]
-fn only_adapters_use_the_replaced_error_codes() {
+fn the_product_uses_only_the_complete_error_codes() {
     for line in [
         "use crate::types::{ErrorCode, Offset};",
         "use kafka_protocol::ResponseError::*;",
@@ -326,7 +326,7 @@ fn only_adapters_use_the_replaced_error_codes() {
         ] {
             red(path, &text, 2, "use `KafkaErrorCode`");
         }
-        green("src/storage/log/released.rs", &text);
+        green("src/base/batch/error.rs", &text);
         green("tests/it/a.rs", &text);
     }
     green("monitor/src/a.rs", "use rusqlite::ErrorCode;\n");

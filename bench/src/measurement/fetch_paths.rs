@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_base::metrics::{Counter, ExtraCounter, Snapshot};
+use ringlog_base::metrics::{Counter, Snapshot};
 
 /// Bytes of batches by path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
@@ -19,10 +19,10 @@ impl FetchPathBytes {
     pub(crate) fn of(served: &Snapshot) -> FetchPathBytes {
         FetchPathBytes {
             memory: served.counter(Counter::FetchedBytesMemory),
-            sendfile: served.extra_counter(ExtraCounter::FetchedBytesSendfile),
-            splice: served.extra_counter(ExtraCounter::FetchedBytesSplice),
+            sendfile: served.counter(Counter::FetchedBytesSendfile),
+            splice: served.counter(Counter::FetchedBytesSplice),
             direct: served.counter(Counter::FetchedBytesDirect),
-            remote: served.extra_counter(ExtraCounter::FetchedBytesRemote),
+            remote: served.counter(Counter::FetchedBytesRemote),
         }
     }
 }

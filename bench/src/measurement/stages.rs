@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_base::metrics::{HistogramSnapshot, Snapshot};
+use ringlog_base::metrics::{HistogramSnapshot, Snapshot, Stage};
 use ringlog_base::protocol::ApiKey;
 use ringlog_launcher::cli::units::duration;
 
@@ -85,8 +85,8 @@ pub(crate) fn of(snapshot: &Snapshot, api: ApiKey) -> Vec<StageReport> {
     let Some(api) = snapshot.apis.get(&api.code()) else {
         return Vec::new();
     };
-    let stages = api.stages.iter();
-    let stages = stages.map(|(stage, times)| StageReport::new(stage.name(), times));
+    let report = |stage: &Stage| Some(StageReport::new(stage.name(), api.stages.get(stage)?));
+    let stages = Stage::PATH.iter().filter_map(report);
     let whole = StageReport::new(WHOLE, &api.request_time);
     stages.chain([whole]).collect()
 }

@@ -1,7 +1,7 @@
 //! Batch errors, and their error codes for clients.
 
 use super::compression::Codec;
-use crate::types::{KafkaErrorCode, Offset, Timestamp};
+use crate::types::{ErrorCode, KafkaErrorCode, Offset, Timestamp};
 
 /// Why a batch is rejected. [`BatchError::kafka_code`] gives the producer the same code as Kafka
 /// (measured on 4.1.1). The message suits `error_message` of a Produce response.
@@ -67,8 +67,12 @@ pub enum BatchError {
 }
 
 impl BatchError {
+    /// Returns [`BatchError::kafka_code`] as an [`ErrorCode`].
+    pub fn error_code(&self) -> ErrorCode {
+        self.kafka_code().into()
+    }
+
     /// Returns the error code that the producer of such a batch receives.
-    #[doc(hidden)]
     pub fn kafka_code(&self) -> KafkaErrorCode {
         match self {
             BatchError::Length(_) | BatchError::UnknownMagic(_) | BatchError::Crc { .. } => {

@@ -44,7 +44,6 @@ mod golden;
 mod header;
 mod recompress;
 mod record;
-mod released;
 mod rewrite;
 mod scan;
 mod validate;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::names::{Distribution, ShardCounter, ShardGauge};
+use super::names::{Counter, Distribution, Gauge};
 use super::snapshot::{HistogramSnapshot, Snapshot};
-use super::stage::RequestStage;
+use super::stage::Stage;
 use super::traffic::Traffic;
 
 /// How long the broker measures for one response.
@@ -162,16 +162,16 @@ impl ShardActivity {
         let requests = recorded.apis.values().map(|api| api.request_time.count());
         ShardActivity {
             interval_us: u64::try_from(interval.as_micros()).unwrap_or(u64::MAX),
-            cpu_us: recorded.counter_value(ShardCounter::ShardCpuTime) / 1000,
-            wakeups: recorded.counter_value(ShardCounter::ShardWakeups),
-            mesh_messages: recorded.counter_value(ShardCounter::MeshMessages),
+            cpu_us: recorded.counter(Counter::ShardCpuTime) / 1000,
+            wakeups: recorded.counter(Counter::ShardWakeups),
+            mesh_messages: recorded.counter(Counter::MeshMessages),
             requests: requests.sum(),
-            received_bytes: recorded.counter_value(ShardCounter::ReceivedBytes),
-            sent_bytes: recorded.counter_value(ShardCounter::SentBytes),
-            produced_records: recorded.counter_value(ShardCounter::ProducedRecords),
-            connections: recorded.gauge_value(ShardGauge::Connections),
-            partitions: recorded.gauge_value(ShardGauge::Partitions),
-            folded_partitions: recorded.gauge_value(ShardGauge::FoldedPartitions),
+            received_bytes: recorded.counter(Counter::ReceivedBytes),
+            sent_bytes: recorded.counter(Counter::SentBytes),
+            produced_records: recorded.counter(Counter::ProducedRecords),
+            connections: recorded.gauge(Gauge::Connections),
+            partitions: recorded.gauge(Gauge::Partitions),
+            folded_partitions: recorded.gauge(Gauge::FoldedPartitions),
             stalls: stalls.map(|(_, count)| count).sum(),
             stall_max_us: delays.map_or(0, |it| Latency::new(it).max_us),
             disk: DiskActivity::new(recorded),
@@ -190,13 +190,13 @@ impl DiskActivity {
         let operations = [writes, flushes, reads].into_iter().flatten();
         DiskActivity {
             operation_time_us: operations.map(HistogramSnapshot::sum).sum::<u64>() / 1000,
-            written_bytes: recorded.counter_value(ShardCounter::DiskWrittenBytes),
-            read_bytes: recorded.counter_value(ShardCounter::DiskReadBytes),
+            written_bytes: recorded.counter(Counter::DiskWrittenBytes),
+            read_bytes: recorded.counter(Counter::DiskReadBytes),
             writes: writes.map(Latency::new).unwrap_or_default(),
             flushes: flushes.map(Latency::new).unwrap_or_default(),
-            commit_depth: recorded.gauge_value(ShardGauge::CommitDepth),
-            unwritten_bytes: recorded.gauge_value(ShardGauge::UnwrittenBytes),
-            background_waiting: recorded.gauge_value(ShardGauge::BackgroundWaiting),
+            commit_depth: recorded.gauge(Gauge::CommitDepth),
+            unwritten_bytes: recorded.gauge(Gauge::UnwrittenBytes),
+            background_waiting: recorded.gauge(Gauge::BackgroundWaiting),
         }
     }
 }
@@ -206,10 +206,10 @@ impl StageActivity {
     pub fn of_api(recorded: &Snapshot, api_key: i16, api: &str) -> Vec<StageActivity> {
         let total = recorded.apis.get(&api_key).map(|it| &it.request_time);
         let mut stages = vec![(TOTAL_STAGE, total)];
-        let mut path = RequestStage::ALL.to_vec();
-        path.sort_by_key(|it| matches!(it, RequestStage::ReplyQueue | RequestStage::Send));
+        let mut path = Stage::ALL.to_vec();
+        path.sort_by_key(|it| matches!(it, Stage::ReplyQueue | Stage::Send));
         for stage in path {
-            stages.push((stage.name(), recorded.stage_time(api_key, stage)));
+            stages.push((stage.name(), recorded.stage(api_key, stage)));
         }
         let listed = stages.into_iter().filter_map(|(stage, times)| {
             Some(StageActivity {
@@ -231,15 +231,15 @@ mod tests {
     fn stalls_disk_times_and_stages_exclude_what_preceded_the_interval() {
         let (metrics, ms) = (ShardMetrics::new(), Duration::from_millis);
         metrics.record_time(Distribution::ReactorStallTime, ms(900));
-        metrics.record_stage_time(0, RequestStage::Flush, ms(900));
-        metrics.record_stage_time(0, RequestStage::Append, ms(900));
+        metrics.record_stage_time(0, Stage::Flush, ms(900));
+        metrics.record_stage_time(0, Stage::Append, ms(900));
         let before = metrics.snapshot();
         for delay in [1, 9, 11, 40] {
             metrics.record_time(Distribution::ReactorStallTime, ms(delay));
         }
         metrics.record_time(Distribution::DiskWriteTime, ms(2));
         metrics.record_time(Distribution::DiskFlushTime, ms(5));
-        metrics.record_stage_time(0, RequestStage::Flush, ms(5));
+        metrics.record_stage_time(0, Stage::Flush, ms(5));
         metrics.record_request(0, ms(8));
         let recorded = metrics.snapshot().since(&before);
         let shard = ShardActivity::new(&recorded, ms(1000));

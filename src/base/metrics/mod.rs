@@ -1,13 +1,12 @@
 //! Counters, gauges and histograms of one shard, and the named stages of a request.
 //!
-//! - [`names`]: one table each for `ShardCounter`, `ShardGauge` and [`Distribution`], with name,
+//! - [`names`]: one table each for [`Counter`], [`Gauge`] and [`Distribution`], with name,
 //!   unit and description.
-//! - `RequestStage`: where a request's time goes; the same names appear in histograms, the web page
+//! - [`Stage`]: where a request's time goes; the same names appear in histograms, the web page
 //!   and bench's reports. [`StageClock`] measures them.
-//! - `released`: [`Counter`], [`Gauge`], [`Stage`] and the other public subsets of those tables.
 //! - [`ShardMetrics`]: the handle that components of a shard record with. A counter costs some
 //!   1 ns, a histogram 10 to 25: record by request, write or flush, never by record.
-//! - `FlightRecorder`: the latest events of a shard, which other shards may read.
+//! - [`FlightRecorder`]: the latest events of a shard, which other shards may read.
 //! - [`Snapshot`]: plain data that crosses shards, is merged, and subtracted for an interval.
 //! - [`prometheus_text`]: snapshots as Prometheus reads them.
 //!
@@ -29,7 +28,6 @@ mod mirrors;
 pub mod names;
 mod process;
 mod prometheus;
-mod released;
 mod replication;
 mod shard_metrics;
 mod shares;
@@ -45,22 +43,23 @@ pub use activity::{
     ShardActivity, StageActivity, TOTAL_STAGE,
 };
 pub use disks::{DiskReport, disks_text};
-pub use flight_recorder::{ABSENCE_MIN, Event, EventKind, EventRing, FlightRecorder};
-pub use flight_recorder::{NOTABLE_TIME_MIN, Work};
+pub use flight_recorder::{
+    ABSENCE_MIN, Event, EventKind, EventRing, FlightRecorder, NOTABLE_TIME_MIN, Work,
+};
 pub use groups::{GroupMetrics, GroupScrape};
 pub use histogram::Summary;
 pub use mirrors::{MirrorMetrics, mirrors_text};
-pub use names::{Distribution, Metric, Unit};
-pub use names::{ShardCounter, ShardGauge};
+pub use names::{Counter, Distribution, Gauge, Metric, Unit};
+pub use names::{Counter as ShardCounter, Gauge as ShardGauge};
 pub use process::{ProcessLimits, process_text};
-pub use prometheus::{Broker, CONTENT_TYPE, prometheus_text};
-pub use prometheus::{Buckets, LogDirSpace, log_dir_space_text, prometheus_text_with};
-pub use released::{Counter, ExtraCounter, ExtraGauge, ExtraStage, Gauge, Stage};
+pub use prometheus::{
+    Broker, Buckets, CONTENT_TYPE, LogDirSpace, log_dir_space_text, prometheus_text,
+};
 pub use replication::ReplicationScrape;
 pub use shard_metrics::ShardMetrics;
 pub use shares::{ShareCounts, SharePartitionMetrics, ShareScrape};
 pub use snapshot::{ApiSnapshot, HistogramSnapshot, Snapshot};
-pub use stage::StageClock;
-pub use stage::{RequestStage, Unread};
+pub use stage::Stage as RequestStage;
+pub use stage::{Stage, StageClock, Unread};
 pub use totals::{BackgroundWork, Totals};
 pub use traffic::{Baseline, Traffic, TrafficCounter, keep_busiest};

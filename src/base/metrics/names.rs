@@ -1,9 +1,8 @@
 //! The table of metric names. Each row defines an enum variant and its name, unit and description.
 
-pub use super::released::{Counter, ExtraCounter, ExtraGauge, Gauge};
-
 /// The unit of a metric.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Unit {
     Count,
     Bytes,
@@ -12,6 +11,7 @@ pub enum Unit {
 
 /// The name, unit and description of a metric.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Metric {
     /// In snake case, without prefix; unique among all metrics.
     pub name: &'static str,
@@ -25,6 +25,7 @@ macro_rules! metrics {
     }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        #[non_exhaustive]
         $vis enum $kind {
             $(#[doc = $doc] $variant,)*
         }
@@ -46,7 +47,7 @@ macro_rules! metrics {
 
 metrics! {
     /// Only goes up while the shard lives.
-    pub ShardCounter {
+    pub Counter {
         ConnectionsAccepted, "connections_accepted", Count, "Connections accepted.";
         ConnectionsClosed, "connections_closed", Count, "Connections closed by either side.";
         ConnectionsRefused, "connections_refused", Count,
@@ -215,7 +216,7 @@ metrics! {
 
 metrics! {
     /// Goes up and down; the value of the broker is the sum over its shards.
-    pub ShardGauge {
+    pub Gauge {
         Connections, "connections", Count, "Open connections.";
         Handshakes, "handshakes", Count, "Connections whose TLS or SASL handshake is incomplete.";
         HandshakesLimit, "handshakes_limit", Count, "Limit on incomplete handshakes.";

@@ -11,9 +11,9 @@ use std::time::Duration;
 use crate::types::error_name;
 
 use super::names::{
-    BUILD_INFO, Distribution, LOG_DIRECTORY_FREE, LOG_DIRECTORY_FULL, LOG_DIRECTORY_ONLINE,
-    LOG_DIRECTORY_REJECTED, LOG_DIRECTORY_RESERVE, Metric, REQUEST_ERRORS, REQUEST_LATENCY,
-    REQUEST_TIME, STAGE_TIME, ShardCounter, ShardGauge, UPTIME, Unit,
+    BUILD_INFO, Counter, Distribution, Gauge, LOG_DIRECTORY_FREE, LOG_DIRECTORY_FULL,
+    LOG_DIRECTORY_ONLINE, LOG_DIRECTORY_REJECTED, LOG_DIRECTORY_RESERVE, Metric, REQUEST_ERRORS,
+    REQUEST_LATENCY, REQUEST_TIME, STAGE_TIME, UPTIME, Unit,
 };
 use super::snapshot::{HistogramSnapshot, Snapshot};
 
@@ -79,11 +79,6 @@ pub struct Broker<'a> {
     pub api_name: fn(i16) -> Option<&'static str>,
 }
 
-/// The text for one scrape, from a snapshot of each shard, in their order.
-pub fn prometheus_text(broker: &Broker<'_>, shards: &[Snapshot]) -> String {
-    prometheus_text_with(broker, shards, Buckets::Fixed)
-}
-
 /// The bounds of the histograms of times. Those of stages are always fixed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Buckets {
@@ -109,8 +104,8 @@ fn fine_bounds(histogram: &HistogramSnapshot) -> Vec<u64> {
     Vec::from_iter(BTreeSet::from_iter(bounds.filter(|it| *it > 0)))
 }
 
-/// Like [`prometheus_text`], with a choice of buckets.
-pub fn prometheus_text_with(broker: &Broker<'_>, shards: &[Snapshot], buckets: Buckets) -> String {
+/// Returns the text for one scrape, from a snapshot of each shard, in their order.
+pub fn prometheus_text(broker: &Broker<'_>, shards: &[Snapshot], buckets: Buckets) -> String {
     let all = Snapshot::sum_of(shards);
     let mut text = Text {
         buckets,
@@ -245,17 +240,17 @@ impl Text {
     }
 
     fn by_shard(&mut self, shards: &[Snapshot]) {
-        for &counter in ShardCounter::ALL {
-            let counts = shards.iter().map(|shard| shard.counter_value(counter));
+        for &counter in Counter::ALL {
+            let counts = shards.iter().map(|shard| shard.counter(counter));
             self.counter(&counter.metric(), counts);
         }
-        for &gauge in ShardGauge::ALL {
+        for &gauge in Gauge::ALL {
             let metric = gauge.metric();
             self.head(&metric, "gauge");
             let name = full_name(&metric, false);
             for (shard, snapshot) in shards.iter().enumerate() {
                 let label = [("shard", &*shard.to_string())];
-                self.sample(&name, &label, snapshot.gauge_value(gauge));
+                self.sample(&name, &label, snapshot.gauge(gauge));
             }
         }
     }
@@ -302,14 +297,14 @@ impl Text {
             self.histogram(&REQUEST_TIME, &[("api", name)], &api.request_time);
         }
         self.head(&REQUEST_LATENCY, "histogram");
-        for (&api_key, histogram) in &all.latencies {
-            if let Some(name) = (broker.api_name)(api_key) {
-                self.histogram(&REQUEST_LATENCY, &[("api", name)], histogram);
+        for (name, api) in named() {
+            if let Some(latency) = &api.latency {
+                self.histogram(&REQUEST_LATENCY, &[("api", name)], latency);
             }
         }
         self.head(&STAGE_TIME, "histogram");
-        for (api_key, stage, histogram) in all.stage_times() {
-            if let Some(name) = (broker.api_name)(api_key) {
+        for (name, api) in named() {
+            for (stage, histogram) in &api.stages {
                 let labels = [("api", name), ("stage", stage.name())];
                 self.histogram(&STAGE_TIME, &labels, histogram);
             }

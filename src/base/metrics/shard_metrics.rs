@@ -11,15 +11,15 @@ use crate::types::KafkaErrorCode;
 
 use super::flight_recorder::FlightRecorder;
 use super::histogram::ShardHistogram;
-use super::names::{Distribution, ShardCounter, ShardGauge};
+use super::names::{Counter, Distribution, Gauge};
 use super::snapshot::{HistogramSnapshot, Snapshot};
-use super::stage::RequestStage;
+use super::stage::Stage;
 use super::totals::{BackgroundWork, RunningWork, Totals, WorkCount};
 
-const COUNTERS: usize = ShardCounter::ALL.len();
-const GAUGES: usize = ShardGauge::ALL.len();
+const COUNTERS: usize = Counter::ALL.len();
+const GAUGES: usize = Gauge::ALL.len();
 const DISTRIBUTIONS: usize = Distribution::ALL.len();
-const STAGES: usize = RequestStage::ALL.len();
+const STAGES: usize = Stage::ALL.len();
 
 /// Slots for API keys 0 to 127; Kafka 4.1's end at 92. Others share the last slot: their requests
 /// are rejected, and only counted.
@@ -50,7 +50,7 @@ const DEFERRED_COUNT_MAX: usize = 512;
 /// Identifies a histogram. The numbers are API keys.
 enum Series {
     Distribution(Distribution),
-    Stage(i16, RequestStage),
+    Stage(i16, Stage),
     Request(i16),
     Latency(i16),
 }
@@ -94,37 +94,31 @@ impl ShardMetrics {
         }))
     }
 
-    #[doc(hidden)]
     #[inline]
     pub fn events(&self) -> &FlightRecorder {
         &self.0.events
     }
 
-    #[doc(hidden)]
-    pub fn count_one(&self, counter: ShardCounter) {
+    pub fn count_one(&self, counter: Counter) {
         self.count(counter, 1);
     }
 
-    #[doc(hidden)]
-    pub fn count(&self, counter: ShardCounter, count: u64) {
+    pub fn count(&self, counter: Counter, count: u64) {
         let cell = &self.0.counters[counter as usize];
         cell.set(cell.get() + count);
     }
 
     /// Raises a counter to a total that is kept elsewhere, such as in the kernel.
-    #[doc(hidden)]
-    pub fn raise(&self, counter: ShardCounter, total: u64) {
+    pub fn raise(&self, counter: Counter, total: u64) {
         self.0.counters[counter as usize].update(|known| known.max(total));
     }
 
-    #[doc(hidden)]
-    pub fn set_gauge(&self, gauge: ShardGauge, value: i64) {
+    pub fn set_gauge(&self, gauge: Gauge, value: i64) {
         self.0.gauges[gauge as usize].set(value);
     }
 
     /// Moves a gauge by `change`.
-    #[doc(hidden)]
-    pub fn adjust_gauge(&self, gauge: ShardGauge, change: i64) {
+    pub fn adjust_gauge(&self, gauge: Gauge, change: i64) {
         let cell = &self.0.gauges[gauge as usize];
         cell.set(cell.get() + change);
     }
@@ -141,7 +135,7 @@ impl ShardMetrics {
     }
 
     /// One stage of a request took this long; [`super::StageClock`] calls it.
-    pub(super) fn record_stage_time(&self, api_key: i16, stage: RequestStage, time: Duration) {
+    pub(super) fn record_stage_time(&self, api_key: i16, stage: Stage, time: Duration) {
         self.defer(Series::Stage(api_key, stage), nanoseconds(time));
     }
 
@@ -158,7 +152,6 @@ impl ShardMetrics {
 
     /// Counts an error code of a response: once for the request, or once for each partition if the
     /// response has a code for each.
-    #[doc(hidden)]
     pub fn count_error_code(&self, api_key: i16, error: KafkaErrorCode) {
         let error = error.code();
         self.with_api(api_key, |api| {
@@ -170,7 +163,6 @@ impl ShardMetrics {
     }
 
     /// Counts background work as running until the result is dropped.
-    #[doc(hidden)]
     pub fn begin_work(&self, work: BackgroundWork) -> RunningWork {
         self.0.work[work as usize].update(|count| WorkCount {
             begun: count.begun.wrapping_add(1),
@@ -187,28 +179,27 @@ impl ShardMetrics {
         });
     }
 
-    #[doc(hidden)]
     pub fn totals(&self) -> Totals {
         let inner = &*self.0;
-        let counter = |counter: ShardCounter| inner.counters[counter as usize].get();
+        let counter = |counter: Counter| inner.counters[counter as usize].get();
         let mut work = inner.work.each_ref().map(Cell::get);
         // These kinds show as the growth of a counter.
         for (kind, count) in [
             (
                 BackgroundWork::Compaction,
-                counter(ShardCounter::CleanerReadBytes),
+                counter(Counter::CleanerReadBytes),
             ),
             (
                 BackgroundWork::Replication,
-                counter(ShardCounter::ReplicatedBytes),
+                counter(Counter::ReplicatedBytes),
             ),
             (
                 BackgroundWork::SegmentRoll,
-                counter(ShardCounter::SegmentsRolled),
+                counter(Counter::SegmentsRolled),
             ),
             (
                 BackgroundWork::Verification,
-                counter(ShardCounter::VerifiedBytes),
+                counter(Counter::VerifiedBytes),
             ),
         ] {
             let (begun, ended) = (count as u32, count as u32);
@@ -217,10 +208,10 @@ impl ShardMetrics {
         let (flushes, flush_ns) = inner.sums[Distribution::DiskFlushTime as usize].get();
         Totals {
             requests: inner.request_count.get(),
-            received_bytes: counter(ShardCounter::ReceivedBytes),
-            sent_bytes: counter(ShardCounter::SentBytes),
-            written_bytes: counter(ShardCounter::DiskWrittenBytes),
-            admission_waits: counter(ShardCounter::AdmissionWaits),
+            received_bytes: counter(Counter::ReceivedBytes),
+            sent_bytes: counter(Counter::SentBytes),
+            written_bytes: counter(Counter::DiskWrittenBytes),
+            admission_waits: counter(Counter::AdmissionWaits),
             flushes,
             flush_ns,
             stall_ns: inner.sums[Distribution::ReactorStallTime as usize].get().1,
@@ -232,8 +223,8 @@ impl ShardMetrics {
     pub fn snapshot(&self) -> Snapshot {
         self.record_deferred();
         let inner = &*self.0;
-        let counters = ShardCounter::ALL.iter().zip(&inner.counters);
-        let gauges = ShardGauge::ALL.iter().zip(&inner.gauges);
+        let counters = Counter::ALL.iter().zip(&inner.counters);
+        let gauges = Gauge::ALL.iter().zip(&inner.gauges);
         let mut snapshot = Snapshot {
             counters: counters
                 .map(|(&counter, cell)| (counter, cell.get()))
@@ -287,12 +278,8 @@ impl Api {
         if let Some(histogram) = &*self.request_time.borrow() {
             api.request_time = histogram.snapshot();
         }
-        if let Some(histogram) = &*self.latency.borrow() {
-            snapshot.latencies.insert(api_key, histogram.snapshot());
-        }
-        for (stage, histogram) in used(RequestStage::ALL, &self.stages) {
-            snapshot.insert_stage_time(api_key, stage, histogram);
-        }
+        api.latency = self.latency.borrow().as_ref().map(|it| it.snapshot());
+        api.stages = used(Stage::ALL, &self.stages);
     }
 }
 

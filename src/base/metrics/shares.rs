@@ -90,7 +90,6 @@ pub struct ShareScrape {
 
 impl ShareScrape {
     /// Adds a partition, or counts it if the scrape is full.
-    #[doc(hidden)]
     pub fn push(&mut self, partition: SharePartitionMetrics) {
         let names_size = ESCAPED_SIZE * partition.group.len() + partition.topic.len();
         let size = self.size + PARTITION_SIZE + names_size;
@@ -102,7 +101,6 @@ impl ShareScrape {
         }
     }
 
-    #[doc(hidden)]
     pub fn merge(&mut self, other: ShareScrape) {
         self.omitted += other.omitted;
         other.partitions.into_iter().for_each(|it| self.push(it));
@@ -112,7 +110,6 @@ impl ShareScrape {
     }
 
     /// Returns the text to append to [`prometheus_text`](super::prometheus_text).
-    #[doc(hidden)]
     pub fn text(&self) -> String {
         let mut sums: BTreeMap<(&str, &str), [u64; 2]> = BTreeMap::new();
         for it in &self.partitions {

@@ -6,31 +6,29 @@ use std::fmt;
 use hdrhistogram::Histogram;
 
 use super::histogram::{Summary, empty};
-use super::names::{Distribution, ShardCounter, ShardGauge};
-use super::released::Stage;
-use super::stage::RequestStage;
+use super::names::{Counter, Distribution, Gauge};
+use super::stage::Stage;
 
 /// The metrics of a shard, or the sum over several, at one moment.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Snapshot {
-    pub(super) counters: BTreeMap<ShardCounter, u64>,
-    pub(super) gauges: BTreeMap<ShardGauge, i64>,
+    pub(super) counters: BTreeMap<Counter, u64>,
+    pub(super) gauges: BTreeMap<Gauge, i64>,
     pub(super) distributions: BTreeMap<Distribution, HistogramSnapshot>,
-    /// The stages that [`ApiSnapshot::stages`] cannot hold. [`Snapshot::stage_time`] reads both.
-    pub(super) other_stages: BTreeMap<(i16, RequestStage), HistogramSnapshot>,
-    /// Request times from arrival, by API key.
-    pub(super) latencies: BTreeMap<i16, HistogramSnapshot>,
     /// By API key; only those that were used.
     pub apis: BTreeMap<i16, ApiSnapshot>,
 }
 
 /// One API's part.
 #[derive(Clone, PartialEq, Debug, Default)]
+#[non_exhaustive]
 pub struct ApiSnapshot {
     /// Responses by error code on the wire (0 is no error).
     pub errors: BTreeMap<i16, u64>,
     /// Whole requests, in nanoseconds.
     pub request_time: HistogramSnapshot,
+    /// Produce and Fetch requests from their arrival, in nanoseconds.
+    pub(super) latency: Option<HistogramSnapshot>,
     /// By stage, in nanoseconds; only those that the API has.
     pub stages: BTreeMap<Stage, HistogramSnapshot>,
 }
@@ -117,8 +115,11 @@ impl HistogramSnapshot {
     }
 
     /// Returns the values recorded after `earlier`, an earlier snapshot of the same histogram.
-    fn since(&self, earlier: &HistogramSnapshot) -> HistogramSnapshot {
+    fn since(&self, earlier: Option<&HistogramSnapshot>) -> HistogramSnapshot {
         let mut difference = self.clone();
+        let Some(earlier) = earlier else {
+            return difference;
+        };
         if let Err(error) = difference.counts.subtract(&earlier.counts) {
             panic!("an earlier snapshot has no more in any bucket: {error}");
         }
@@ -128,18 +129,21 @@ impl HistogramSnapshot {
 }
 
 impl Snapshot {
-    #[doc(hidden)]
-    pub fn counter_value(&self, counter: ShardCounter) -> u64 {
+    pub fn counter(&self, counter: Counter) -> u64 {
         self.counters.get(&counter).copied().unwrap_or(0)
     }
 
-    #[doc(hidden)]
-    pub fn gauge_value(&self, gauge: ShardGauge) -> i64 {
+    pub fn gauge(&self, gauge: Gauge) -> i64 {
         self.gauges.get(&gauge).copied().unwrap_or(0)
     }
 
     pub fn distribution(&self, distribution: Distribution) -> Option<&HistogramSnapshot> {
         self.distributions.get(&distribution)
+    }
+
+    /// Returns the histogram of one stage of one API, if any request had that stage.
+    pub fn stage(&self, api_key: i16, stage: Stage) -> Option<&HistogramSnapshot> {
+        self.apis.get(&api_key)?.stages.get(&stage)
     }
 
     /// All shards together.
@@ -159,21 +163,22 @@ impl Snapshot {
         for (&gauge, value) in &other.gauges {
             let merged = self.gauges.entry(gauge).or_default();
             *merged = match gauge {
-                ShardGauge::OldestTransactionAge
-                | ShardGauge::StableOffsetLag
-                | ShardGauge::OldestUnverifiedAge => (*merged).max(*value),
+                Gauge::OldestTransactionAge
+                | Gauge::StableOffsetLag
+                | Gauge::OldestUnverifiedAge => (*merged).max(*value),
                 _ => *merged + value,
             };
         }
         merge_all(&mut self.distributions, &other.distributions);
-        merge_all(&mut self.latencies, &other.latencies);
-        merge_all(&mut self.other_stages, &other.other_stages);
         for (&api_key, api) in &other.apis {
             let sum = self.apis.entry(api_key).or_default();
             for (&code, count) in &api.errors {
                 *sum.errors.entry(code).or_default() += count;
             }
             sum.request_time.merge(&api.request_time);
+            if let Some(latency) = &api.latency {
+                sum.latency.get_or_insert_default().merge(latency);
+            }
             merge_all(&mut sum.stages, &api.stages);
         }
     }
@@ -189,7 +194,11 @@ impl Snapshot {
             let before = earlier.apis.get(&api_key).unwrap_or(&none);
             let difference = ApiSnapshot {
                 errors: counts_since(&now.errors, &before.errors),
-                request_time: now.request_time.since(&before.request_time),
+                request_time: now.request_time.since(Some(&before.request_time)),
+                latency: now
+                    .latency
+                    .as_ref()
+                    .map(|it| it.since(before.latency.as_ref())),
                 stages: histograms_since(&now.stages, &before.stages),
             };
             (api_key, difference)
@@ -198,8 +207,6 @@ impl Snapshot {
             counters: counts_since(&self.counters, &earlier.counters),
             gauges: self.gauges.clone(),
             distributions: histograms_since(&self.distributions, &earlier.distributions),
-            other_stages: histograms_since(&self.other_stages, &earlier.other_stages),
-            latencies: histograms_since(&self.latencies, &earlier.latencies),
             apis: self.apis.iter().map(api).collect(),
         }
     }
@@ -224,9 +231,6 @@ fn counts_since<K: Ord + Copy>(
 
 fn histograms_since<K: Ord + Copy>(now: &Histograms<K>, earlier: &Histograms<K>) -> Histograms<K> {
     now.iter()
-        .map(|(&key, histogram)| match earlier.get(&key) {
-            Some(earlier) => (key, histogram.since(earlier)),
-            None => (key, histogram.clone()),
-        })
+        .map(|(&key, histogram)| (key, histogram.since(earlier.get(&key))))
         .collect()
 }

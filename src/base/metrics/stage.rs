@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use crate::types::{Monotonic, NodeId, ShardId, TopicIdPartition};
 
-use super::names::ShardCounter;
+use super::names::Counter;
 use super::shard_metrics::ShardMetrics;
 
 macro_rules! stages {
     ($(#[$meta:meta])* $kind:ident { $($variant:ident, $name:literal, $doc:literal;)* }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        #[non_exhaustive]
         pub enum $kind {
             $(#[doc = $doc] $variant,)*
         }
@@ -37,7 +38,7 @@ macro_rules! stages {
 
 stages! {
     /// A part of a request's time. Profiles list the stages in this order.
-    RequestStage {
+    Stage {
         ReadFrame, "read_frame", "Reading the request frame, from its first byte to its last.";
         Admit, "admit", "Waiting for memory to decode the request.";
         Decode, "decode", "Checking field lengths and decoding the request.";
@@ -65,10 +66,11 @@ stages! {
     }
 }
 
-impl RequestStage {
+impl Stage {
     /// The stages in the order in which a request passes them.
-    pub const PATH: [RequestStage; StageClock::STAGE_COUNT] = {
-        use RequestStage::*;
+    #[doc(hidden)]
+    pub const PATH: [Stage; StageClock::STAGE_COUNT] = {
+        use Stage::*;
         [
             Admit,
             ReadFrame,
@@ -135,9 +137,8 @@ pub struct StageClock {
     api_key: i16,
     started: Monotonic,
     last: Monotonic,
-    #[doc(hidden)]
     pub unread: Unread,
-    /// The microseconds of each [`RequestStage`].
+    /// The microseconds of each [`Stage`].
     times: [u32; StageClock::STAGE_COUNT],
     /// The request's first partition, and its number of partitions.
     subject: Option<(TopicIdPartition, u32)>,
@@ -147,8 +148,7 @@ pub struct StageClock {
 }
 
 impl StageClock {
-    #[doc(hidden)]
-    pub const STAGE_COUNT: usize = RequestStage::ALL.len();
+    pub const STAGE_COUNT: usize = Stage::ALL.len();
 
     /// Starts when the first byte of the request is there.
     pub fn start(api_key: i16, now: Monotonic) -> StageClock {
@@ -166,8 +166,7 @@ impl StageClock {
     }
 
     /// The stage has ended: records the time since the last one did.
-    #[doc(hidden)]
-    pub fn end_stage(&mut self, metrics: &ShardMetrics, stage: RequestStage, now: Monotonic) {
+    pub fn end_stage(&mut self, metrics: &ShardMetrics, stage: Stage, now: Monotonic) {
         metrics.record_stage_time(self.api_key, stage, now.since(self.last));
         self.advance(stage as usize, now);
     }
@@ -180,80 +179,67 @@ impl StageClock {
         self.last = now;
     }
 
-    #[doc(hidden)]
     pub fn api_key(&self) -> i16 {
         self.api_key
     }
 
-    #[doc(hidden)]
     pub fn set_subject(&mut self, first: TopicIdPartition, partition_count: usize) {
         let count = u32::try_from(partition_count).unwrap_or(u32::MAX);
         self.subject = Some((first, count));
     }
 
-    #[doc(hidden)]
     pub fn subject(&self) -> Option<(TopicIdPartition, u32)> {
         self.subject
     }
 
     /// Records the shard that appends the request's batches, and the follower that it waited for.
-    #[doc(hidden)]
     pub fn set_owner(&mut self, owner: ShardId, follower: Option<NodeId>) {
         (self.owner, self.follower) = (Some(owner), follower);
     }
 
     /// Records the log directory that the request waited for last, as an index into `log.dirs`.
-    #[doc(hidden)]
     pub fn set_log_dir(&mut self, log_dir: Option<u16>) {
         self.log_dir = log_dir;
     }
 
-    #[doc(hidden)]
     pub fn log_dir(&self) -> Option<u16> {
         self.log_dir
     }
 
-    #[doc(hidden)]
     pub fn owner(&self) -> Option<ShardId> {
         self.owner
     }
 
-    #[doc(hidden)]
     pub fn follower(&self) -> Option<NodeId> {
         self.follower
     }
 
-    #[doc(hidden)]
     pub fn last_lap_at(&self) -> Monotonic {
         self.last
     }
 
     /// Returns the names of the stages, in the order of [`StageClock::times_us`].
-    #[doc(hidden)]
     pub fn stage_names() -> impl Iterator<Item = &'static str> {
-        RequestStage::ALL.iter().map(|stage| stage.name())
+        Stage::ALL.iter().map(|stage| stage.name())
     }
 
-    #[doc(hidden)]
     pub fn times_us(&self) -> [u64; StageClock::STAGE_COUNT] {
         self.times.map(u64::from)
     }
 
-    #[doc(hidden)]
-    pub fn time_us(&self, stage: RequestStage) -> u64 {
+    pub fn time_us(&self, stage: Stage) -> u64 {
         self.times[stage as usize].into()
     }
 
     /// Returns when the request was delayed. For a fetch that waited for records, that is the part
     /// before the wait or the part after it, whichever is longer.
-    #[doc(hidden)]
     pub fn delay_span(&self) -> Range<Monotonic> {
-        if self.time_us(RequestStage::WaitRecords) == 0 {
+        if self.time_us(Stage::WaitRecords) == 0 {
             return self.started..self.last;
         }
-        let before = self.times[..RequestStage::WaitRecords as usize].iter();
+        let before = self.times[..Stage::WaitRecords as usize].iter();
         let before_us: u64 = before.copied().map(u64::from).sum();
-        let before_us = before_us + self.time_us(RequestStage::ReadRemote);
+        let before_us = before_us + self.time_us(Stage::ReadRemote);
         match self.delay_us() - before_us {
             after_us if after_us > before_us => {
                 Monotonic(self.last.0.saturating_sub(after_us * 1000))..self.last
@@ -263,25 +249,21 @@ impl StageClock {
     }
 
     /// Returns the sum of the stages that have ended.
-    #[doc(hidden)]
     pub fn total_us(&self) -> u64 {
         self.times.iter().copied().map(u64::from).sum()
     }
 
     /// Returns the total without the wait that a fetch asked for.
-    #[doc(hidden)]
     pub fn delay_us(&self) -> u64 {
-        self.total_us() - u64::from(self.times[RequestStage::WaitRecords as usize])
+        self.total_us() - u64::from(self.times[Stage::WaitRecords as usize])
     }
 
     /// Returns the delay and the wait before the first stage.
-    #[doc(hidden)]
     pub fn latency_us(&self) -> u64 {
         self.delay_us() + self.unread.total_us()
     }
 
     /// Returns the time from the request's arrival to its first stage.
-    #[doc(hidden)]
     pub fn unread_span(&self) -> Range<Monotonic> {
         self.started
             .before(Duration::from_micros(self.unread.total_us()))..self.started
@@ -291,7 +273,7 @@ impl StageClock {
     pub fn finish(self, metrics: &ShardMetrics, now: Monotonic) {
         metrics.record_request(self.api_key, now.since(self.started));
         metrics.count(
-            ShardCounter::SocketWaitTime,
+            Counter::SocketWaitTime,
             u64::from(self.unread.socket_us) * 1000,
         );
         // Produce and Fetch.

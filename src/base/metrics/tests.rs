@@ -6,8 +6,8 @@ use crate::types::{KafkaErrorCode, Monotonic};
 use super::histogram::{ShardHistogram, VALUE_MAX};
 use super::names::FAMILIES;
 use super::{
-    Broker, Distribution, Metric, RequestStage, ShardCounter, ShardGauge, ShardMetrics, Snapshot,
-    StageClock, prometheus_text,
+    Broker, Counter, Distribution, Gauge, Metric, ShardMetrics, Snapshot, Stage, StageClock,
+    prometheus_text,
 };
 
 const PRODUCE: i16 = 0;
@@ -16,8 +16,8 @@ const FETCH: i16 = 1;
 #[test]
 fn names_are_unique_and_in_snake_case() {
     let mut rows: Vec<Metric> = Vec::new();
-    rows.extend(ShardCounter::ALL.iter().map(|m| m.metric()));
-    rows.extend(ShardGauge::ALL.iter().map(|m| m.metric()));
+    rows.extend(Counter::ALL.iter().map(|m| m.metric()));
+    rows.extend(Gauge::ALL.iter().map(|m| m.metric()));
     rows.extend(Distribution::ALL.iter().map(|m| m.metric()));
     rows.extend(FAMILIES);
     let mut seen = BTreeSet::new();
@@ -32,7 +32,7 @@ fn names_are_unique_and_in_snake_case() {
         );
         assert!(row.doc.ends_with('.'), "{}", row.name);
     }
-    for (index, stage) in RequestStage::ALL.iter().enumerate() {
+    for (index, stage) in Stage::ALL.iter().enumerate() {
         assert_eq!(*stage as usize, index);
         assert!(
             seen.insert(stage.name()),
@@ -47,22 +47,22 @@ fn names_are_unique_and_in_snake_case() {
 fn what_is_recorded_shows_in_the_snapshot_and_nothing_else_does() {
     let metrics = ShardMetrics::new();
     let component = metrics.clone();
-    component.count_one(ShardCounter::DiskFlushes);
-    component.count(ShardCounter::ReceivedBytes, 100);
-    component.adjust_gauge(ShardGauge::Connections, 3);
-    component.adjust_gauge(ShardGauge::Connections, -1);
-    component.set_gauge(ShardGauge::Partitions, 7);
+    component.count_one(Counter::DiskFlushes);
+    component.count(Counter::ReceivedBytes, 100);
+    component.adjust_gauge(Gauge::Connections, 3);
+    component.adjust_gauge(Gauge::Connections, -1);
+    component.set_gauge(Gauge::Partitions, 7);
     component.record(Distribution::FlushLogs, 4);
     component.count_error_code(FETCH, KafkaErrorCode::NONE);
     component.count_error_code(FETCH, KafkaErrorCode::OFFSET_OUT_OF_RANGE);
     component.count_error_code(FETCH, KafkaErrorCode::NONE);
 
     let snapshot = metrics.snapshot();
-    assert_eq!(snapshot.counter_value(ShardCounter::DiskFlushes), 1);
-    assert_eq!(snapshot.counter_value(ShardCounter::ReceivedBytes), 100);
-    assert_eq!(snapshot.counter_value(ShardCounter::SentBytes), 0);
-    assert_eq!(snapshot.gauge_value(ShardGauge::Connections), 2);
-    assert_eq!(snapshot.gauge_value(ShardGauge::Partitions), 7);
+    assert_eq!(snapshot.counter(Counter::DiskFlushes), 1);
+    assert_eq!(snapshot.counter(Counter::ReceivedBytes), 100);
+    assert_eq!(snapshot.counter(Counter::SentBytes), 0);
+    assert_eq!(snapshot.gauge(Gauge::Connections), 2);
+    assert_eq!(snapshot.gauge(Gauge::Partitions), 7);
     assert_eq!(
         snapshot
             .distribution(Distribution::FlushLogs)
@@ -86,32 +86,32 @@ fn the_stages_of_a_request_add_up_to_its_time() {
     let metrics = ShardMetrics::new();
     let at = |us: u64| Monotonic(us * 1000);
     let mut clock = StageClock::start(PRODUCE, at(10));
-    clock.end_stage(&metrics, RequestStage::ReadFrame, at(11));
-    clock.end_stage(&metrics, RequestStage::Append, at(13));
-    clock.end_stage(&metrics, RequestStage::Flush, at(113));
+    clock.end_stage(&metrics, Stage::ReadFrame, at(11));
+    clock.end_stage(&metrics, Stage::Append, at(13));
+    clock.end_stage(&metrics, Stage::Flush, at(113));
     clock.finish(&metrics, at(113));
 
     let snapshot = metrics.snapshot();
-    let mean = |stage| snapshot.stage_time(PRODUCE, stage).unwrap().summary().mean;
+    let mean = |stage| snapshot.stage(PRODUCE, stage).unwrap().summary().mean;
     let near = |value: f64, expected: f64| (value - expected).abs() <= expected / 100.0;
-    assert!(near(mean(RequestStage::ReadFrame), 1_000.0));
-    assert!(near(mean(RequestStage::Append), 2_000.0));
-    assert!(near(mean(RequestStage::Flush), 100_000.0));
+    assert!(near(mean(Stage::ReadFrame), 1_000.0));
+    assert!(near(mean(Stage::Append), 2_000.0));
+    assert!(near(mean(Stage::Flush), 100_000.0));
     assert!(near(
         snapshot.apis[&PRODUCE].request_time.summary().mean,
         103_000.0
     ));
-    assert!(snapshot.stage_time(PRODUCE, RequestStage::Send).is_none());
-    assert!(snapshot.stage_time(FETCH, RequestStage::Append).is_none());
+    assert!(snapshot.stage(PRODUCE, Stage::Send).is_none());
+    assert!(snapshot.stage(FETCH, Stage::Append).is_none());
 }
 
 fn sample(values: &[u64]) -> Snapshot {
     let metrics = ShardMetrics::new();
     for &value in values {
-        metrics.count_one(ShardCounter::DiskWrites);
-        metrics.adjust_gauge(ShardGauge::Partitions, 1);
+        metrics.count_one(Counter::DiskWrites);
+        metrics.adjust_gauge(Gauge::Partitions, 1);
         metrics.record(Distribution::DiskWriteSize, value);
-        metrics.record_stage_time(PRODUCE, RequestStage::Write, Duration::from_nanos(value));
+        metrics.record_stage_time(PRODUCE, Stage::Write, Duration::from_nanos(value));
         metrics.record_request(PRODUCE, Duration::from_nanos(value));
         metrics.count_error_code(PRODUCE, KafkaErrorCode::NONE);
     }
@@ -132,13 +132,13 @@ fn merging_shards_is_recording_on_one() {
 fn the_difference_of_two_snapshots_is_what_came_between() {
     let metrics = ShardMetrics::new();
     metrics.record(Distribution::SendSize, 10);
-    metrics.count_one(ShardCounter::DiskReads);
+    metrics.count_one(Counter::DiskReads);
     metrics.count_error_code(FETCH, KafkaErrorCode::NONE);
     let earlier = metrics.snapshot();
     metrics.record(Distribution::SendSize, 20);
     metrics.record_request(PRODUCE, Duration::from_nanos(30));
-    metrics.count_one(ShardCounter::DiskReads);
-    metrics.adjust_gauge(ShardGauge::Connections, 1);
+    metrics.count_one(Counter::DiskReads);
+    metrics.adjust_gauge(Gauge::Connections, 1);
 
     let between = metrics.snapshot().since(&earlier);
     let send_size = between
@@ -146,8 +146,8 @@ fn the_difference_of_two_snapshots_is_what_came_between() {
         .unwrap()
         .summary();
     assert_eq!((send_size.count, send_size.max), (1, 20));
-    assert_eq!(between.counter_value(ShardCounter::DiskReads), 1);
-    assert_eq!(between.gauge_value(ShardGauge::Connections), 1);
+    assert_eq!(between.counter(Counter::DiskReads), 1);
+    assert_eq!(between.gauge(Gauge::Connections), 1);
     assert_eq!(between.apis[&FETCH].errors[&0], 0);
     assert_eq!(between.apis[&PRODUCE].request_time.count(), 1);
 }
@@ -236,6 +236,7 @@ fn the_text_for_prometheus() {
     let text = prometheus_text(
         &broker,
         &[sample(&[1_000, 1_024, 3_000_000]), second.snapshot()],
+        super::Buckets::Fixed,
     );
     let lines: BTreeSet<&str> = text.lines().collect();
     let expected = [
@@ -276,9 +277,9 @@ fn the_text_for_prometheus() {
 
 #[test]
 fn gauges_add_up_over_shards() {
-    let (metrics, gauge) = (ShardMetrics::new(), ShardGauge::UncleanablePartitions);
+    let (metrics, gauge) = (ShardMetrics::new(), Gauge::UncleanablePartitions);
     metrics.set_gauge(gauge, 3);
     let mut sum = metrics.snapshot();
     sum.merge(&metrics.snapshot());
-    assert_eq!(sum.gauge_value(gauge), 6);
+    assert_eq!(sum.gauge(gauge), 6);
 }

@@ -47,13 +47,11 @@ impl Feature {
         }
     }
 
-    #[doc(hidden)]
     pub fn named(name: &str) -> Option<Feature> {
         FEATURES.iter().find(|it| it.name == name).copied()
     }
 
     /// Returns the level that is in force once `release` is finalized.
-    #[doc(hidden)]
     pub fn level(&self, release: Release) -> i16 {
         match (self.name, release) {
             (METADATA_VERSION, _) => release.metadata_level(),

@@ -30,7 +30,6 @@ pub fn encode_described_configs(
 impl Header {
     /// Returns the response frame as chunks in order, size prefix included. `results` come from
     /// [`encode_described_configs`] and are not copied.
-    #[doc(hidden)]
     pub fn encode_describe_configs(
         &self,
         results: &[Bytes],

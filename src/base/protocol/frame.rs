@@ -58,7 +58,6 @@ pub enum Parsed {
 }
 
 impl Parsed {
-    #[doc(hidden)]
     pub fn api_and_version(&self) -> (Api, i16) {
         match self {
             Parsed::Request { header, .. } => (header.api_key, header.api_version),

@@ -188,14 +188,12 @@ impl CheckedBody {
     }
 
     /// Adds the records of a Produce request's first partitions, which are empty in the body.
-    #[doc(hidden)]
     pub fn with_batches(self, batches: Vec<Bytes>) -> CheckedBody {
         assert!(batches.is_empty() || self.key == Api::Produce);
         CheckedBody { batches, ..self }
     }
 
     /// Takes what [`CheckedBody::with_batches`] has added.
-    #[doc(hidden)]
     pub fn take_batches(&mut self) -> Vec<Bytes> {
         std::mem::take(&mut self.batches)
     }
@@ -226,7 +224,6 @@ impl CheckedBody {
     }
 
     /// Parses a Produce request (assertion), leaving its records in the body.
-    #[doc(hidden)]
     pub fn parse_produce(mut self) -> Result<ProduceBody, MalformedFrame> {
         assert_eq!(self.key, Api::Produce, "body parsed as another API");
         self.repair_strings(self.key.row().request)?;

@@ -53,13 +53,11 @@ impl MirrorSpec {
     }
 
     /// Returns whether it has an option that release 0.4.0 lacks.
-    #[doc(hidden)]
     pub fn needs_upgrade(&self) -> bool {
         self.skippable_topics.is_some() || self.excluded_topics.is_some()
     }
 
     /// Returns whether both reach the source at the same addresses, with the same properties.
-    #[doc(hidden)]
     pub fn has_same_access(&self, other: &MirrorSpec) -> bool {
         self.bootstrap_servers == other.bootstrap_servers
             && self.source_config == other.source_config

@@ -27,7 +27,6 @@ impl RemoteLog {
         })
     }
 
-    #[doc(hidden)]
     pub fn to_tags(self) -> BTreeMap<i32, Bytes> {
         let size = self.size.map_or(UNKNOWN_SIZE, u64::cast_signed);
         BTreeMap::from([(REMOTE_SIZE_TAG, Bytes::copy_from_slice(&size.to_be_bytes()))])

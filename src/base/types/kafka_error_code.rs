@@ -26,7 +26,6 @@ impl KafkaErrorCode {
     }
 
     /// Returns whether this is any code but NONE.
-    #[doc(hidden)]
     pub const fn is_error(self) -> bool {
         self.0 != 0
     }

@@ -3,6 +3,7 @@
 mod acl;
 mod balance;
 mod byte_reader;
+mod error_code;
 mod ids;
 mod kafka_error_code;
 mod lease_pool;
@@ -10,7 +11,6 @@ mod mirror;
 mod prefetch;
 mod recent_bytes;
 mod release;
-mod released;
 mod serialization;
 mod time;
 mod time_text;
@@ -18,17 +18,16 @@ mod time_text;
 pub use acl::{AclOperation, PatternType, Permission, ResourceType};
 pub use balance::{MoveReason, Withdrawal};
 pub use byte_reader::{ByteReader, ReadFault};
+pub use error_code::ErrorCode;
 pub use ids::{
     DirectoryId, FILE_NAME_SIZE_MAX, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, ShardId, TOPIC_NAME_SIZE_MAX, TopicId, TopicIdPartition, TopicPartition,
 };
-pub use kafka_error_code::KafkaErrorCode;
-pub use kafka_error_code::error_name;
+pub use kafka_error_code::{KafkaErrorCode, error_name};
 pub use lease_pool::{Lease, LeasePool};
 pub use mirror::{CopyState, CopyStatus, MirrorPhase, MirrorStop, SourceCommit};
 pub use prefetch::prefetch;
 pub use recent_bytes::RecentBytes;
 pub use release::Release;
-pub use released::ErrorCode;
 pub use time::{ClockReading, Monotonic, Timestamp};
 pub use time_text::{date_time_text, parse_date_time, parse_duration};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ringlog_base::metrics::{
     Broker, Buckets, CONTENT_TYPE, LogDirSpace, ProcessLimits, ShardCounter, ShardGauge, Snapshot,
-    disks_text, log_dir_space_text, process_text, prometheus_text_with,
+    disks_text, log_dir_space_text, process_text, prometheus_text,
 };
 use ringlog_base::protocol::Api;
 use ringlog_base::types::Monotonic;
@@ -150,7 +150,7 @@ impl Monitor {
                 log_dirs: &log_dirs,
                 api_name: |key| Api::from_code(key).map(Api::name),
             };
-            prometheus_text_with(&broker, &shards, buckets)
+            prometheus_text(&broker, &shards, buckets)
                 + &process
                 + &spaces
                 + &replication.map(|it| it.text()).unwrap_or_default()
@@ -256,12 +256,12 @@ struct ShardStatus {
 impl ShardStatus {
     fn new(snapshot: &Snapshot) -> ShardStatus {
         ShardStatus {
-            connections: snapshot.gauge_value(ShardGauge::Connections),
-            partitions: snapshot.gauge_value(ShardGauge::Partitions),
-            offline_partitions: snapshot.gauge_value(ShardGauge::OfflinePartitions),
-            log_size_bytes: snapshot.gauge_value(ShardGauge::LogSizeBytes),
-            request_memory_bytes: snapshot.gauge_value(ShardGauge::RequestMemoryBytes),
-            disk_errors: snapshot.counter_value(ShardCounter::DiskErrors),
+            connections: snapshot.gauge(ShardGauge::Connections),
+            partitions: snapshot.gauge(ShardGauge::Partitions),
+            offline_partitions: snapshot.gauge(ShardGauge::OfflinePartitions),
+            log_size_bytes: snapshot.gauge(ShardGauge::LogSizeBytes),
+            request_memory_bytes: snapshot.gauge(ShardGauge::RequestMemoryBytes),
+            disk_errors: snapshot.counter(ShardCounter::DiskErrors),
         }
     }
 }

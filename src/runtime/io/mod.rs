@@ -43,19 +43,18 @@ mod working;
 pub use buffer::{BufferFiller, WriteBuffer};
 pub use cpu_share::{CpuShare, Priority, timed};
 pub use disk::{
-    CachedFile, Caveat, DetachedCachedFile, DetachedFile, DeviceSyncs, Devices, FileSlice,
-    FileStamp, FileSystemSetup, MappedFile, OPERATION_SIZE_MAX, Origin, Transfers, is_out_of_space,
-    may_be_of_flush,
-};
-pub use disk::{
-    DeviceFlush, DirEntry, Disk, DiskFacts, DiskSpace, File, FileLock, FileSystem, IoClass,
-    OpenOptions, SECTOR_SIZE, WRITE_UNIT, WriteCache,
+    CachedFile, Caveat, DetachedCachedFile, DetachedFile, DeviceFlush, DeviceSyncs, Devices,
+    DirEntry, Disk, DiskFacts, DiskSpace, File, FileLock, FileSlice, FileStamp, FileSystem,
+    FileSystemSetup, IoClass, MappedFile, OPERATION_SIZE_MAX, OpenOptions, Origin, SECTOR_SIZE,
+    Transfers, WRITE_UNIT, WriteCache, is_out_of_space, may_be_of_flush,
 };
 pub(crate) use exchange::exchange;
 pub use line_writer::LineWriter;
 pub use mesh::{Mesh, MeshBuilder};
-pub use net::{Accepted, Closer, Listener, Reader, SentBytes, SocketBuffers, Stream, Writer};
-pub use net::{DetachedConnection, ReceiveBuffer, SendCall};
+pub use net::{
+    Accepted, Closer, DetachedConnection, Listener, Reader, ReceiveBuffer, SendCall, SentBytes,
+    SocketBuffers, Stream, Writer,
+};
 pub use options::{Descriptors, Mailbox, ReactorOptions, StopSignal};
 pub use reactor::{Reactor, ReactorLoad};
 pub use shared_notify::SharedNotify;
@@ -68,18 +67,12 @@ pub use thread_clock::{ThreadClock, ThreadTimes};
 pub use tls::{TlsRole, explain_tls_error};
 #[cfg(feature = "broker")]
 pub use uring::CpuProfile;
-pub use uring::physical_cores_first;
-#[doc(hidden)]
-pub use uring::{AbsentMount, check_mounted};
-pub use uring::{BOOT_ID_PATH, UNKNOWN_BOOT_ID, boot_id, check_pinning, is_gvisor};
-pub use uring::{DeviceCounters, DriverOptions, check_io_uring, open_file_limit};
-pub use uring::{HostTick, locked_memory_wanted, memory_limit, uses_huge_pages_of};
-pub use uring::{KernelFiles, MountEntry, ThreadDemand, Watchdog, device_name};
 pub use uring::{
-    Shards, StartError, available_cpus, preflight, preflight_client, preflight_threads, start,
-};
-pub use uring::{
-    allowed_cpus, pinnable_cpus, set_worker_limit, start_with_driver, use_huge_pages_for_code,
-    warn_of_slow_paths,
+    AbsentMount, BOOT_ID_PATH, DeviceCounters, DriverOptions, HostTick, KernelFiles, MountEntry,
+    Shards, StartError, ThreadDemand, UNKNOWN_BOOT_ID, Watchdog, allowed_cpus, available_cpus,
+    boot_id, check_io_uring, check_mounted, check_pinning, device_name, is_gvisor,
+    locked_memory_wanted, memory_limit, open_file_limit, physical_cores_first, pinnable_cpus,
+    preflight, preflight_client, set_worker_limit, start, start_with_driver,
+    use_huge_pages_for_code, uses_huge_pages_of, warn_of_slow_paths,
 };
 pub use working::Working;

@@ -58,7 +58,6 @@ impl Notify {
         Notify::default()
     }
 
-    #[doc(hidden)]
     pub fn prefetch(&self) {
         ringlog_base::types::prefetch(Rc::as_ptr(&self.inner));
     }

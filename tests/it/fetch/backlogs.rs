@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use ringlog_base::metrics::{Counter, ExtraCounter};
+use ringlog_base::metrics::Counter;
 
 use super::zero_copy::{FROM_DISK, evict, fill, first_segment};
 use crate::broker::TestBroker;
@@ -130,7 +130,7 @@ fn tls_consumers_share_one_read_of_the_disk() {
     let read_size = disk_read_size(&secured.broker) - before;
     assert!(read_size < 2 * stored, "{read_size} of {stored}");
     let snapshot = secured.broker.snapshot();
-    assert!(snapshot.extra_counter(ExtraCounter::FetchedBytesCopied) > 6 * stored);
+    assert!(snapshot.counter(Counter::FetchedBytesCopied) > 6 * stored);
 }
 
 /// Changes a byte of the first segment of a partition, on the disk and not in the page cache.

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-use ringlog_base::metrics::{Counter, ExtraCounter};
+use ringlog_base::metrics::Counter;
 
 use crate::admin::create_topics::delete;
 use crate::broker::TestBroker;
@@ -66,8 +66,8 @@ fn bytes_by_path(broker: &TestBroker, total: u64) -> [u64; 3] {
     eventually("all bytes are counted", || {
         let snapshot = broker.snapshot();
         let bytes = [
-            snapshot.extra_counter(ExtraCounter::FetchedBytesSendfile),
-            snapshot.extra_counter(ExtraCounter::FetchedBytesSplice),
+            snapshot.counter(Counter::FetchedBytesSendfile),
+            snapshot.counter(Counter::FetchedBytesSplice),
             snapshot.counter(Counter::FetchedBytesDirect),
         ];
         (bytes.iter().sum::<u64>() == total).then_some(bytes)

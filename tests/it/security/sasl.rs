@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use ringlog::client::{
     Admin, Client, ClientError, ClientOptions, ClientProperties, ClientRole, ScramMechanism,
 };
-use ringlog_base::metrics::ExtraCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::messages::MetadataRequest;
 use ringlog_runtime::io::{self, ReactorOptions};
 use ringlog_settings::security::tls::generate::{Authority, Subject, Validity};
@@ -114,8 +114,8 @@ impl Site {
         connect(&self.file("SASL_SSL", &login))
     }
 
-    fn count(&self, counter: ExtraCounter) -> u64 {
-        self.broker.snapshot().extra_counter(counter)
+    fn count(&self, counter: Counter) -> u64 {
+        self.broker.snapshot().counter(counter)
     }
 }
 
@@ -205,7 +205,7 @@ fn every_mechanism_produces_and_consumes_with_and_without_tls() {
     }
     // All connections of a client share one token.
     assert_eq!(tokens.requests().len(), 2);
-    assert_eq!(site.count(ExtraCounter::AuthenticationsFailed), 0);
+    assert_eq!(site.count(Counter::AuthenticationsFailed), 0);
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn wrong_passwords_and_unknown_users_fail_alike_after_one_attempt() {
         assert!(!format!("{wrong:?}").contains("hunter2"));
         assert_rejected(wrong, "SASL_AUTHENTICATION_FAILED (58)");
     }
-    assert_eq!(site.count(ExtraCounter::AuthenticationsFailed), 6);
+    assert_eq!(site.count(Counter::AuthenticationsFailed), 6);
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn expired_unsigned_forged_and_foreign_tokens_are_rejected() {
     ] {
         assert_rejected(site.connect_with_token(&token), "invalid_token");
     }
-    assert_eq!(site.count(ExtraCounter::AuthenticationsFailed), 5);
+    assert_eq!(site.count(Counter::AuthenticationsFailed), 5);
 }
 
 #[test]
@@ -314,7 +314,7 @@ fn connections_re_authenticate_until_the_password_changes() {
         assert_rejected(late.map(|_| ()), "SASL_AUTHENTICATION_FAILED");
     };
     run(&file, body).unwrap();
-    assert!(site.count(ExtraCounter::Reauthentications) >= 1);
+    assert!(site.count(Counter::Reauthentications) >= 1);
 }
 
 #[test]

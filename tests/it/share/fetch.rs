@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use kafka_protocol::ResponseError;
-use ringlog_base::metrics::{Counter, ExtraCounter, ExtraGauge};
+use ringlog_base::metrics::{Counter, Gauge};
 
 use crate::broker::TestBroker;
 use crate::config::apis::set;
@@ -177,8 +177,8 @@ fn expired_locks_and_releases_count_towards_the_delivery_limit() {
     assert_eq!((seen.start_offset, seen.backlog), (2, 0));
     let it = seen.counts;
     assert_eq!((it.lock_expired, it.delivery_limit_reached), (2, 2));
-    let reached = ExtraCounter::ShareLimitReached;
-    assert_eq!(broker.snapshot().extra_counter(reached), 2);
+    let reached = Counter::ShareLimitReached;
+    assert_eq!(broker.snapshot().counter(reached), 2);
 }
 
 #[test]
@@ -251,9 +251,9 @@ fn pipelined_acknowledgements_share_writes() {
         assert_eq!(response.responses[0].partitions[0].error_code, 0);
     }
     let snapshot = broker.snapshot();
-    let writes = snapshot.extra_counter(ExtraCounter::ShareStateWrites);
+    let writes = snapshot.counter(Counter::ShareStateWrites);
     assert!((1..100).contains(&writes), "{writes} writes");
-    assert_eq!(snapshot.extra_gauge(ExtraGauge::ShareBacklog), 0);
+    assert_eq!(snapshot.gauge(Gauge::ShareBacklog), 0);
 }
 
 #[test]

@@ -291,6 +291,6 @@ fn deleting_a_topic_ends_its_fetches_and_unloads_its_share_partitions() {
     assert_eq!(error_code, unknown);
     let unknown_id = ResponseError::UnknownTopicId.code();
     assert_eq!(a.try_acknowledge(&[(0, 0, &[ACCEPT])]), unknown_id);
-    let loaded = ringlog_base::metrics::ExtraGauge::SharePartitions;
-    assert_eq!(broker.snapshot().extra_gauge(loaded), 0);
+    let loaded = ringlog_base::metrics::Gauge::SharePartitions;
+    assert_eq!(broker.snapshot().gauge(loaded), 0);
 }

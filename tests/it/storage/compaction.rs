@@ -16,7 +16,7 @@ use nix::sys::signal::Signal;
 use ringlog_base::batch::{
     BatchBuilder, BatchIter, BatchOptions, Codec, CrcCheck, Decompressor, Producer, RecordIter,
 };
-use ringlog_base::metrics::{ExtraCounter, ExtraGauge};
+use ringlog_base::metrics::{Counter, Gauge};
 
 use crate::broker::{TestBroker, directory};
 use crate::commands::log_files::log;
@@ -199,19 +199,16 @@ fn every_codec_is_compacted_and_read_on_every_path_across_restarts() {
     wait_for(&mut wire, &topic, &expected());
     assert_eq!(format_of(broker.directory()), "2");
     let snapshot = eventually("nothing is dirty", || {
-        Some(broker.snapshot()).filter(|it| it.extra_gauge(ExtraGauge::CleanerDirtyBytes) == 0)
+        Some(broker.snapshot()).filter(|it| it.gauge(Gauge::CleanerDirtyBytes) == 0)
     });
-    let removed_count = snapshot.extra_counter(ExtraCounter::CleanerRemovedRecords);
+    let removed_count = snapshot.counter(Counter::CleanerRemovedRecords);
     assert_eq!(removed_count as usize, written().len() - expected().len());
-    assert!(snapshot.extra_counter(ExtraCounter::CleanerPasses) > 1);
+    assert!(snapshot.counter(Counter::CleanerPasses) > 1);
     check(&mut wire, &topic);
     for path in FETCH_PATHS {
         broker.restart(&[EAGER, path]);
         check(&mut broker.connect(), &topic);
-        assert_eq!(
-            broker.snapshot().extra_counter(ExtraCounter::CleanerPasses),
-            0
-        );
+        assert_eq!(broker.snapshot().counter(Counter::CleanerPasses), 0);
     }
     broker.stop();
     assert_verifies(broker.directory());
@@ -291,9 +288,7 @@ fn a_response_in_progress_outlives_the_compaction_of_its_records() {
             "compact",
         );
         eventually("each first record is removed", || {
-            let removed = broker
-                .snapshot()
-                .extra_counter(ExtraCounter::CleanerRemovedRecords);
+            let removed = broker.snapshot().counter(Counter::CleanerRemovedRecords);
             (removed == PARTITION_COUNT as u64).then_some(())
         });
         for data in partitions_of(slow.receive(sent)) {
@@ -321,11 +316,7 @@ fn a_corrupt_partition_is_reported_and_the_others_are_cleaned() {
     broker.start_again(&[EAGER, "shards=1"]);
     let mut wire = broker.connect();
     wait_for(&mut wire, &good, &expected());
-    let uncleanable = || {
-        broker
-            .snapshot()
-            .extra_gauge(ExtraGauge::UncleanablePartitions)
-    };
+    let uncleanable = || broker.snapshot().gauge(Gauge::UncleanablePartitions);
     eventually("it is reported", || (uncleanable() == 1).then_some(()));
     assert_eq!(read(&mut wire, &bad, 24), written()[24..]);
     assert_eq!(std::fs::read(&path).unwrap(), bytes);
@@ -533,11 +524,7 @@ fn committed_offsets_are_compacted_and_loaded_again() {
         });
     }
     eventually("the old commits are removed", || {
-        (broker
-            .snapshot()
-            .extra_counter(ExtraCounter::CleanerRemovedRecords)
-            >= 27)
-            .then_some(())
+        (broker.snapshot().counter(Counter::CleanerRemovedRecords) >= 27).then_some(())
     });
     broker.restart(&settings);
     let mut wire = broker.connect();

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ringlog_base::batch::{BatchIter, Codec, CrcCheck};
-use ringlog_base::metrics::ExtraCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::{from_uuid, to_uuid};
 use ringlog_base::types::TopicId;
 use serde_json::{Value, json};
@@ -255,7 +255,7 @@ fn the_objects_pass_from_the_old_cluster_to_the_restored_topic() {
     let (copy, segments) = (find(&new, "copy"), store.objects("/segments/"));
     assert!(!segments.is_empty());
 
-    let errors = || old.snapshot().extra_counter(ExtraCounter::RemoteErrors);
+    let errors = || old.snapshot().counter(Counter::RemoteErrors);
     let error_count = errors();
     produce(old_wire, &original, 0, &batch(&["fenced"]));
     wait_for("the upload to fail", || {

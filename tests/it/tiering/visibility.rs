@@ -3,7 +3,7 @@
 use std::fs;
 
 use kafka_protocol::messages::DescribeLogDirsRequest;
-use ringlog_base::metrics::ExtraCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::{ApiKey, RemoteLog};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -215,7 +215,7 @@ fn the_profiler_tells_a_wait_for_the_store_from_a_long_poll() {
         fetches.find(|it| has_stage(it, "read_remote"))
     });
     let snapshot = tiered.broker.snapshot();
-    let served = snapshot.extra_counter(ExtraCounter::FetchedBytesRemote);
+    let served = snapshot.counter(Counter::FetchedBytesRemote);
     assert_eq!(served, tiered.remote_size as u64);
 
     tiered.restart_without_store();

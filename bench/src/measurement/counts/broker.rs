@@ -5,7 +5,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ringlog_base::metrics::{Counter, ExtraCounter, Snapshot};
+use ringlog_base::metrics::{Counter, Snapshot};
 use ringlog_base::protocol::ApiKey;
 
 use super::report::{REQUESTS, Totals};
@@ -44,10 +44,7 @@ pub(super) fn of_snapshot(snapshot: &Snapshot) -> Totals {
     let produce = snapshot.apis.get(&ApiKey::Produce.code());
     totals(produce.map_or(0, |it| it.request_time.count()), |name| {
         let counter = Counter::ALL.iter().find(|it| it.metric().name == name);
-        let extra = ExtraCounter::ALL.iter().find(|it| it.metric().name == name);
-        counter
-            .map(|it| snapshot.counter(*it))
-            .or(extra.map(|it| snapshot.extra_counter(*it)))
+        counter.map(|it| snapshot.counter(*it))
     })
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use anyhow::Result;
-use ringlog_base::metrics::{ExtraStage, Stage};
+use ringlog_base::metrics::Stage;
 use ringlog_launcher::cli::html::{self, LineChart, Page, Scale, Series, StackedBar, Table};
 use ringlog_launcher::cli::units::{duration, number, thousands};
 
@@ -209,12 +209,11 @@ pub(crate) fn broker_time(
 
 fn stage_meaning(name: &str) -> &'static str {
     let stages = Stage::ALL.iter().map(|it| (it.name(), it.doc()));
-    let extra = ExtraStage::ALL.iter().map(|it| (it.name(), it.doc()));
     let whole = (
         WHOLE,
         "From the first byte of the request to the last byte of the response.",
     );
-    let found = stages.chain(extra).chain([whole]).find(|it| it.0 == name);
+    let found = stages.chain([whole]).find(|it| it.0 == name);
     found.map_or("", |it| it.1)
 }
 

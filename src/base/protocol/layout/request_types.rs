@@ -4,11 +4,9 @@
 
 use crate::protocol::latest;
 
-#[doc(hidden)]
 pub struct Key<const KEY: i16>;
 
 /// Lets the macro reach private types. Their fields are not part of the public API.
-#[doc(hidden)]
 pub trait Latest {
     type Request;
 }
@@ -86,7 +84,6 @@ impl Latest for Key<94> {
 }
 
 /// Calls `$function::<R>` with the request type of an `Api`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! for_request_type {
     ($api:expr, $function:ident $arguments:tt) => {{

@@ -39,10 +39,8 @@ mod tests;
 mod trace;
 mod world;
 
-#[doc(hidden)]
-pub use disk::Drive;
 pub(in crate::io) use disk::{DetachedCachedFile, DetachedFile, zeros};
-pub use disk::{DiskLimits, SimFile, SimFileLock};
+pub use disk::{DiskLimits, Drive, SimFile, SimFileLock};
 pub(crate) use disk::{SimCachedFile, SimMappedFile, SimSlice};
 pub use faults::{
     DiskFault, FaultCounts, FaultPlan, PACKET_DELAY_MAX, SLOW_DISK_FACTOR, STUCK_DISK_DURATION_MAX,
@@ -50,10 +48,9 @@ pub use faults::{
 pub use handle::Handle;
 pub use ids::{MachineId, ProcessId};
 pub use mesh::{SimMesh, SimMeshBuilder};
-#[doc(hidden)]
-pub use network::Link;
-pub use network::PortFault;
-pub use network::{SimCloser, SimListener, SimReader, SimSocket, SimStream, SimWriter};
+pub use network::{
+    Link, PortFault, SimCloser, SimListener, SimReader, SimSocket, SimStream, SimWriter,
+};
 pub use options::SimOptions;
 pub use random::Random;
 pub use simulation::Simulation;

@@ -300,7 +300,6 @@ impl Simulation {
     }
 
     /// Returns the packets that all machines have sent. TCP's acknowledgements are not simulated.
-    #[doc(hidden)]
     pub fn packet_count(&self) -> u64 {
         self.world.lock().network.packet_count
     }
@@ -310,7 +309,6 @@ impl Simulation {
     }
 
     /// Returns how often a shard of the process has run after a sleep.
-    #[doc(hidden)]
     pub fn wakeup_count(&self, process: ProcessId) -> u64 {
         self.world.lock().process(process).wakeup_count
     }
@@ -381,7 +379,6 @@ impl Simulation {
 
     /// Makes each appended batch occupy its shard for `cost`. Brokers that start afterwards balance
     /// their shards by that time.
-    #[doc(hidden)]
     pub fn set_batch_cost(&self, cost: Duration) {
         self.world.lock().cpus.batch_cost = Some(nanos(cost));
     }
@@ -426,7 +423,6 @@ impl Simulation {
     }
 
     /// Makes power cuts also tear units, so that any subset of unflushed sectors may survive.
-    #[doc(hidden)]
     pub fn with_torn_units(self) -> Simulation {
         let tears = self.random("tears");
         self.world.lock().tears = Some(tears);
@@ -434,7 +430,6 @@ impl Simulation {
     }
 
     /// Makes every later power cut lose all that is not durable, instead of a random part.
-    #[doc(hidden)]
     pub fn lose_all_unflushed_data(&self) {
         self.world.lock().survival = Some(0.0);
     }
@@ -461,7 +456,6 @@ impl Simulation {
     }
 
     /// Gives a disk a serial number, by which a broker can distinguish it from a copy.
-    #[doc(hidden)]
     pub fn set_disk_serial_number(&self, machine: MachineId, number: &str) {
         self.world.lock().machine(machine).disk.serial_number = Some(number.to_owned());
     }
@@ -492,25 +486,21 @@ impl Simulation {
     }
 
     /// Sets or changes the limits of the device that `path` is on.
-    #[doc(hidden)]
     pub fn limit_disk(&self, machine: MachineId, path: &Path, limits: super::DiskLimits) {
         self.use_drive(machine, path, limits.into());
     }
 
     /// Like [`Simulation::limit_disk`], for a drive that may also seek or stall.
-    #[doc(hidden)]
     pub fn use_drive(&self, machine: MachineId, path: &Path, drive: super::Drive) {
         self.world.lock().machine(machine).disk.limit(path, drive);
     }
 
     /// Returns how many writes with `RWF_DSYNC` have failed before their flush since the last call.
-    #[doc(hidden)]
     pub fn take_failed_durable_writes(&self) -> u64 {
         std::mem::take(&mut self.world.lock().failed_durable_writes)
     }
 
     /// Undoes [`Simulation::delay_disk`] for later operations.
-    #[doc(hidden)]
     pub fn end_disk_delays(&self, machine: MachineId) {
         self.world.lock().machine(machine).disk.delays.clear();
     }
@@ -531,7 +521,6 @@ impl Simulation {
     }
 
     /// Stops one shard for `time`, as a call into a frozen file system does.
-    #[doc(hidden)]
     pub fn block_shard(&self, process: ProcessId, shard: ShardId, time: Duration) {
         let mut world = self.world.lock();
         let now = world.now;
@@ -545,7 +534,6 @@ impl Simulation {
     }
 
     /// Makes a host name resolve to these machines.
-    #[doc(hidden)]
     pub fn set_host(&self, name: &str, machines: &[MachineId]) {
         let ips = machines.iter().map(|machine| machine.address()).collect();
         self.world.lock().hosts.insert(name.to_owned(), ips);
@@ -557,7 +545,6 @@ impl Simulation {
     }
 
     /// Lets another program fill the device of `path` to `used_size` bytes, or delete its files.
-    #[doc(hidden)]
     pub fn fill_disk(&self, machine: MachineId, path: &Path, used_size: Option<u64>) {
         self.world
             .lock()
@@ -567,7 +554,6 @@ impl Simulation {
     }
 
     /// Returns the used and the total bytes of the device of `path`.
-    #[doc(hidden)]
     pub fn disk_usage(&self, machine: MachineId, path: &Path) -> (u64, u64) {
         self.world.lock().machine(machine).disk.usage(path)
     }
@@ -628,7 +614,6 @@ impl Simulation {
     }
 
     /// Removes a directory tree, if it exists. Every name on the disk is durable afterwards.
-    #[doc(hidden)]
     pub fn remove_directory(&self, machine: MachineId, path: &Path) {
         self.world.lock().machine(machine).disk.remove_tree(path);
     }
@@ -702,19 +687,16 @@ impl Simulation {
     }
 
     /// Sets or ends the fault of the connections from a machine to an address.
-    #[doc(hidden)]
     pub fn set_port_fault(&self, from: MachineId, to: SocketAddr, fault: Option<PortFault>) {
         self.world.lock().network.ports.set(from, to, fault);
     }
 
     /// Gives the path between two machines a latency and a bandwidth.
-    #[doc(hidden)]
     pub fn set_link(&self, a: MachineId, b: MachineId, link: super::Link) {
         self.world.lock().network.links.set(a, b, link);
     }
 
     /// Ends a partition in one direction.
-    #[doc(hidden)]
     pub fn heal_one_way(&self, from: MachineId, to: MachineId) {
         self.world.lock().network.set_blocked(from, to, false);
     }

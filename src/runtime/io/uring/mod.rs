@@ -138,7 +138,6 @@ pub use start::start_with_driver;
 pub use start::{ShardError, Shards, StartError, start};
 pub use stream::{UringCloser, UringReader, UringStream, UringWriter};
 pub use thread_limit::ThreadDemand;
-pub use thread_limit::preflight_threads;
 pub(crate) use thread_usage::ThreadUsage;
 pub use topology::physical_cores_first;
 pub use watchdog::Watchdog;

@@ -59,7 +59,6 @@ impl Handle {
 }
 
 /// Fails if `path`, which need not exist, is at or below an absent mount. It blocks.
-#[doc(hidden)]
 pub fn check_mounted(path: &Path) -> Result<(), AbsentMount> {
     let fstab = Path::new(FSTAB);
     let mut listed = parse_fstab(fstab, &or_empty(fstab, fs::read(fstab)));

@@ -35,18 +35,6 @@ pub struct WorkerLimits {
     pub running: u32,
 }
 
-/// Checks that this process may have the threads of this many shards and log directories. Other
-/// processes of the user or cgroup also count against the limit, but are not known here.
-pub fn preflight_threads(shard_count: usize, directory_count: usize) -> Result<(), PreflightError> {
-    let demand = ThreadDemand {
-        shard_count,
-        directory_count,
-        store_thread_count: 0,
-    };
-    let (limit, place) = lowest_limit();
-    demand.workers_within(limit, place).map(drop)
-}
-
 impl ThreadDemand {
     /// Lowers the `wanted` workers to what the thread limit allows, with a warning.
     pub fn worker_limits(&self, wanted: u32) -> Result<WorkerLimits, PreflightError> {

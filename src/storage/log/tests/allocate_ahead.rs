@@ -60,11 +60,11 @@ fn large_writes_stop_extending_their_file() {
         append_large(&reactor, &log, 40).await;
         let after = directory.metrics().snapshot();
         assert!(
-            after.counter_value(ShardCounter::DiskWrites)
-                >= before.counter_value(ShardCounter::DiskWrites) + 40
+            after.counter(ShardCounter::DiskWrites)
+                >= before.counter(ShardCounter::DiskWrites) + 40
         );
         let [before, after] =
-            [before, after].map(|it| it.counter_value(ShardCounter::DiskExtendingWrites));
+            [before, after].map(|it| it.counter(ShardCounter::DiskExtendingWrites));
         assert!(before > 0);
         assert_eq!(after, before);
         assert!(ahead(&log) <= log.size_in_bytes() * 5 / 4);

@@ -146,11 +146,7 @@ fn readers_of_many_logs_do_not_drop_each_others_read_ahead() {
             logs.push(log);
         }
         let metrics = directory.metrics();
-        let read_size = || {
-            metrics
-                .snapshot()
-                .counter_value(ShardCounter::DiskReadBytes) as usize
-        };
+        let read_size = || metrics.snapshot().counter(ShardCounter::DiskReadBytes) as usize;
         let before = read_size();
         for offset in 0..BATCH_COUNT as Offset {
             for log in &logs {

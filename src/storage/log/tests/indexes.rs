@@ -99,7 +99,7 @@ fn check(sim: &Simulation, first: Timestamp, what: &str) -> u64 {
         directory
             .metrics()
             .snapshot()
-            .counter_value(ShardCounter::CorruptBatches)
+            .counter(ShardCounter::CorruptBatches)
     })
 }
 

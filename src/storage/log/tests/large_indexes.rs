@@ -43,7 +43,7 @@ async fn assert_found(log: &Log, offset: Offset) {
 }
 
 fn counter(directory: &LogDirectory, counter: ShardCounter) -> u64 {
-    directory.metrics().snapshot().counter_value(counter)
+    directory.metrics().snapshot().counter(counter)
 }
 
 fn index_path(base_offset: Offset, extension: &str) -> PathBuf {

@@ -22,7 +22,7 @@ fn a_reader_that_comes_back_finds_its_next_bytes_read() {
             directory
                 .metrics()
                 .snapshot()
-                .counter_value(ShardCounter::DiskReads)
+                .counter(ShardCounter::DiskReads)
         };
         let before = reads();
         let mut offset = 0;

@@ -205,7 +205,7 @@ fn values_that_look_like_headers_do_not_delay_startup() {
         let read = directory
             .metrics()
             .snapshot()
-            .counter_value(ShardCounter::DiskReadBytes);
+            .counter(ShardCounter::DiskReadBytes);
         assert!(read < 16 << 20, "{read} bytes");
     });
 }
@@ -227,8 +227,8 @@ fn most_of_a_large_recycled_file_is_neither_read_nor_zeroed() {
     run(&sim, |reactor| async move {
         let (directory, log) = open(&reactor, config()).await;
         let counters = directory.metrics().snapshot();
-        assert!(counters.counter_value(ShardCounter::DiskReadBytes) < 40 << 20);
-        assert!(counters.counter_value(ShardCounter::DiskWrittenBytes) < 1 << 20);
+        assert!(counters.counter(ShardCounter::DiskReadBytes) < 40 << 20);
+        assert!(counters.counter(ShardCounter::DiskWrittenBytes) < 1 << 20);
         assert!(contents(&log).await == new);
     });
 }

@@ -151,7 +151,7 @@ fn remove_files(count: u32, interval: Duration, step_size_max: u64) -> (usize, u
         let snapshot = directory.metrics().snapshot();
         (
             left_count,
-            snapshot.counter_value(ShardCounter::HurriedRemovalBytes),
+            snapshot.counter(ShardCounter::HurriedRemovalBytes),
         )
     })
 }

@@ -16,7 +16,7 @@ fn one_segment() -> LogConfig {
 
 fn disk_read_size(directory: &LogDirectory) -> usize {
     let snapshot = directory.metrics().snapshot();
-    snapshot.counter_value(ShardCounter::DiskReadBytes) as usize
+    snapshot.counter(ShardCounter::DiskReadBytes) as usize
 }
 
 #[test]

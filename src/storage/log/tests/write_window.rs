@@ -99,7 +99,7 @@ fn who_needs_a_flush_does_not_wait_for_all_that_others_have_written_without_one(
             directory
                 .metrics()
                 .snapshot()
-                .counter_value(ShardCounter::DiskFlushes)
+                .counter(ShardCounter::DiskFlushes)
         };
         let before = flushes();
         for _ in 0..64 {

@@ -68,7 +68,7 @@ fn shift_positions(index: &mut [u8], shift: u32) {
 
 fn corruption_count(directory: &LogDirectory) -> u64 {
     let snapshot = directory.metrics().snapshot();
-    snapshot.counter_value(ShardCounter::CorruptBatches)
+    snapshot.counter(ShardCounter::CorruptBatches)
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::fixture::*;
 const KEY_COUNT: u32 = 40;
 
 fn counter(directory: &LogDirectory, counter: ShardCounter) -> u64 {
-    directory.metrics().snapshot().counter_value(counter)
+    directory.metrics().snapshot().counter(counter)
 }
 
 /// Appends a batch of about 1 KB for each key, and seals the segment.

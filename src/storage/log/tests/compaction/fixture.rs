@@ -225,7 +225,7 @@ pub(super) fn file_path(base_offset: Offset, extension: &str) -> PathBuf {
 
 pub(super) fn corruption_count(directory: &LogDirectory) -> u64 {
     let snapshot = directory.metrics().snapshot();
-    snapshot.counter_value(ringlog_base::metrics::ShardCounter::CorruptBatches)
+    snapshot.counter(ringlog_base::metrics::ShardCounter::CorruptBatches)
 }
 
 pub(super) const FAST: VerifyPace = VerifyPace {

@@ -40,7 +40,7 @@ fn crash_with_journaled_batches(sim: &Simulation) {
 
 pub(super) fn disk_operations(directory: &LogDirectory) -> [u64; 2] {
     let snapshot = directory.metrics().snapshot();
-    [ShardCounter::DiskWrites, ShardCounter::DiskFlushes].map(|it| snapshot.counter_value(it))
+    [ShardCounter::DiskWrites, ShardCounter::DiskFlushes].map(|it| snapshot.counter(it))
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn large_batches_take_the_journal_while_the_load_is_light() {
             directory
                 .metrics()
                 .snapshot()
-                .counter_value(ShardCounter::JournalBytes)
+                .counter(ShardCounter::JournalBytes)
         };
         let before = journaled();
         for _ in 0..12 {

@@ -26,8 +26,7 @@ fn the_round_trip_is_known_at_startup_and_sizes_the_writes_of_zeros() {
             let (disk, path) = (directory.disk(), Path::new("/zeros"));
             let options = directory.locked_for_writing(true);
             let file = disk.open(path, options).await.unwrap();
-            let writes =
-                || (directory.metrics().snapshot()).counter_value(ShardCounter::DiskWrites);
+            let writes = || (directory.metrics().snapshot()).counter(ShardCounter::DiskWrites);
             let before = writes();
             let zeros = file.write_zeros(0, 4 << 20, ringlog_runtime::io::IoClass::Background);
             zeros.await.unwrap();

@@ -75,7 +75,7 @@ fn batches_go_to_their_segments_while_the_journals_disk_is_full() {
             acknowledged(&log).await;
         }
         let metrics = directory.metrics().snapshot();
-        assert!(metrics.counter_value(ShardCounter::JournalOverflowBytes) > 300_000);
+        assert!(metrics.counter(ShardCounter::JournalOverflowBytes) > 300_000);
     });
 }
 

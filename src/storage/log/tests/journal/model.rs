@@ -126,7 +126,7 @@ impl World {
             log.inner.directory.report_traffic();
             let metrics = log.inner.directory.metrics().snapshot();
             self.has_paced
-                .set(metrics.counter_value(ShardCounter::JournalPacedBytes) > 0);
+                .set(metrics.counter(ShardCounter::JournalPacedBytes) > 0);
         }
         if index == 1 && id % 64 == 0 {
             log.hurry_write();

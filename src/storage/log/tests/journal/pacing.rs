@@ -20,7 +20,7 @@ fn acknowledged_end(log: &Log) -> Offset {
 
 fn total(directory: &LogDirectory, counter: ShardCounter) -> u64 {
     directory.report_traffic();
-    directory.metrics().snapshot().counter_value(counter)
+    directory.metrics().snapshot().counter(counter)
 }
 
 /// Appends most of a ring, in less than [`WRITE_TIME`].

@@ -1,4 +1,4 @@
-//! The error codes of the first release. [`KafkaErrorCode`] has all of Kafka's.
+//! The commonest error codes as an enum, for programs. Ringlog itself uses [`KafkaErrorCode`].
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -90,7 +90,7 @@ impl ErrorCode {
 
     /// Whether a client may simply try again (Kafka's `RetriableException`).
     pub fn is_retriable(self) -> bool {
-        // Kafka retries this one too, but the released method returns false for it.
+        // Kafka retries this one too, but this method has always returned false for it.
         self != ErrorCode::UnstableOffsetCommit && KafkaErrorCode::from(self).is_retriable()
     }
 
@@ -117,6 +117,18 @@ impl From<KafkaErrorCode> for ErrorCode {
     /// Converts a code without a variant to [`ErrorCode::UnknownServerError`].
     fn from(code: KafkaErrorCode) -> ErrorCode {
         ErrorCode::from_code(code.code())
+    }
+}
+
+impl PartialEq<KafkaErrorCode> for ErrorCode {
+    fn eq(&self, other: &KafkaErrorCode) -> bool {
+        self.code() == other.code()
+    }
+}
+
+impl PartialEq<ErrorCode> for KafkaErrorCode {
+    fn eq(&self, other: &ErrorCode) -> bool {
+        self.code() == other.code()
     }
 }
 
@@ -224,6 +236,8 @@ mod tests {
     fn every_listed_code_survives_the_wire() {
         for &error in ALL {
             assert_eq!(ErrorCode::from_code(error.code()), error);
+            assert_eq!(KafkaErrorCode::from(error), error);
+            assert_ne!(error, KafkaErrorCode::GROUP_AUTHORIZATION_FAILED);
             let variant = format!("{error:?}");
             assert_eq!(
                 KafkaErrorCode::from(error).camel_case_name().to_string(),
