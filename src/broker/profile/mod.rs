@@ -63,7 +63,6 @@ mod losses;
 mod occupants;
 mod picture;
 mod recorder;
-mod released;
 mod report;
 mod slowest;
 mod spread;
@@ -91,7 +90,6 @@ pub use limit::{ShardUsage, Usage};
 pub(crate) use occupants::Run;
 pub use picture::{Bar, Lane, Picture, Tick};
 pub(crate) use recorder::{Client, Recorder, TICK_INTERVAL, kept_client_id};
-pub use released::Work;
 pub use report::{
     Activity, ApiProfile, CauseCount, CauseTime, Disk, DiskLoad, Event, FollowerDelay, Origin,
     Percentile, Profile, Requester, SlowRequest, SlowRequests, Stacks, StageTime, Stall, Tail,

@@ -223,7 +223,7 @@ impl Answer {
         };
         let slots = std::iter::from_fn(|| self.pieces.pop_front_if(&mut fits)).collect();
         memory.resize(pending.iter().map(Reservation::size).sum());
-        let reads = node.shard.query_ranges(queries).await;
+        let reads = node.shard.read_ranges(queries).await;
         let pieces = self.fill(slots, reads.ok_or(CloseReason::Stopping)?)?;
         memory.resize(pieces.iter().map(Bytes::len).sum());
         Ok(Window {

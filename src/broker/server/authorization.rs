@@ -2,8 +2,7 @@
 //!
 //! Handlers check the same operations and resources as Kafka's. The ACLs in the metadata decide if
 //! `authorizer.class.name` is set; otherwise everything is allowed, unless the node
-//! rejects clients (`missing_authorizer.rs`). Only tests install an [`Authorizer`], so this
-//! module is hidden and not part of the stable API.
+//! rejects clients (`missing_authorizer.rs`).
 //!
 //! **Invariant:** a handler checks authorization before it reveals whether a named resource exists.
 
@@ -16,12 +15,9 @@ use ringlog_base::types::TopicId;
 use ringlog_settings::security::acl::{CLUSTER_NAME, Requester, ResourceType};
 
 use super::dispatch::Call;
-pub use super::released::{Authorizer, Operation};
-pub use super::session::Session;
 
 /// The object of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Resource<'a> {
     Cluster,
     Topic(&'a str),
@@ -84,9 +80,7 @@ impl Call {
     #[inline]
     fn has_authorizer(&self) -> bool {
         let node = &self.node;
-        node.acl_authorizer.is_some()
-            || node.authorizer.is_some()
-            || node.unenforced_acls().is_some()
+        node.authorizer.is_some() || node.unenforced_acls().is_some()
     }
 
     fn ask_authorizers(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
@@ -94,7 +88,7 @@ impl Call {
         if self.node.unenforced_acls().is_some() {
             return operation == AclOperation::ClusterAction;
         }
-        let is_in_acls = self.node.acl_authorizer.as_ref().is_none_or(|authorizer| {
+        self.node.authorizer.as_ref().is_none_or(|authorizer| {
             let (resource_type, name) = resource.parts();
             self.node.shard.with_image(|image| {
                 authorizer.allows(
@@ -105,9 +99,7 @@ impl Call {
                     name,
                 )
             })
-        });
-        let hook = self.node.authorizer.as_ref();
-        is_in_acls && hook.is_none_or(|hook| hook.permits(&self.session, operation, resource))
+        })
     }
 
     fn requester(&self) -> Requester<'_> {
@@ -136,14 +128,12 @@ impl Call {
         if self.node.unenforced_acls().is_some() {
             return false;
         }
-        let is_in_acls = self.node.acl_authorizer.as_ref().is_none_or(|authorizer| {
+        self.node.authorizer.as_ref().is_none_or(|authorizer| {
             let requester = self.requester();
             self.node.shard.with_image(|image| {
                 authorizer.allows_on_any(image.acls(), requester, operation, ResourceType::Topic)
             })
-        });
-        let hook = self.node.authorizer.as_ref();
-        is_in_acls && hook.is_none_or(|hook| hook.permits_on_any_topic(&self.session, operation))
+        })
     }
 
     /// Creating a topic needs CREATE on the cluster or on that topic.

@@ -8,7 +8,6 @@ use ringlog_base::metrics::{ProcessLimits, Snapshot};
 use ringlog_runtime::io::{self, ReactorOptions, SendCall, StopSignal};
 use ringlog_settings::config::{BrokerConfig, FetchPath, IoDriver, MemoryBudget};
 
-use super::authorization::Authorizer;
 use super::cpu_layout::CpuLayout;
 use super::host_limits::adapt_to_sandbox;
 use super::monitor::{EmbeddedCall, SnapshotRequests};
@@ -22,6 +21,7 @@ const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A startup failure. Its message states the cause and the remedy in one sentence.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum StartError {
     /// The host lacks a resource, such as lockable memory, file descriptors or io_uring.
     #[error("{0}")]
@@ -36,6 +36,7 @@ pub enum StartError {
 
 /// Information about a started broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct BrokerInfo {
     /// The address that the first listener is bound to, with the actual port.
     pub address: SocketAddr,
@@ -66,17 +67,7 @@ impl Broker {
     /// Starts all shards and returns when clients can connect. Formats an empty directory.
     /// `stop` may be set from anywhere, a signal handler for example.
     pub fn start(config: BrokerConfig, stop: StopSignal) -> Result<Broker, StartError> {
-        Broker::start_with_authorizer(config, stop, None)
-    }
-
-    /// Like [`Broker::start`], for tests of authorization. Not part of the stable API.
-    #[doc(hidden)]
-    pub fn start_with_authorizer(
-        config: BrokerConfig,
-        stop: StopSignal,
-        authorizer: Option<Arc<dyn Authorizer>>,
-    ) -> Result<Broker, StartError> {
-        Broker::start_observed(config, stop, authorizer, StartupProgress::default())
+        Broker::start_observed(config, stop, StartupProgress::default())
     }
 
     /// Like [`Broker::start`], and keeps `progress` up to date meanwhile.
@@ -84,7 +75,6 @@ impl Broker {
     pub fn start_observed(
         mut config: BrokerConfig,
         stop: StopSignal,
-        authorizer: Option<Arc<dyn Authorizer>>,
         progress: StartupProgress,
     ) -> Result<Broker, StartError> {
         io::preflight_client().map_err(|error| StartError::Machine(error.to_string()))?;
@@ -118,8 +108,7 @@ impl Broker {
         let plan = plan.with_page_cache(memory.page_cache_bytes());
         let watchdog = io::Watchdog::start(shard_count, is_profiled)
             .map_err(|error| StartError::Machine(format!("cannot start a thread: {error}")))?;
-        let plan = plan.with_authorizer(authorizer).with_watchdog(watchdog);
-        let plan = plan.with_progress(progress);
+        let plan = plan.with_watchdog(watchdog).with_progress(progress);
         let plan = plan.with_process_limits(ProcessLimits {
             cpu_count: Some(io::available_cpus().len() as u64),
             memory_bytes: memory_limit,

@@ -59,7 +59,7 @@ fn is_follower(api: Api, client_id: &[u8]) -> bool {
 impl Node {
     /// Returns whether a session may use the memory of other brokers.
     pub(super) fn may_replicate(&self, session: &Session) -> bool {
-        self.acl_authorizer.as_ref().is_none_or(|authorizer| {
+        self.authorizer.as_ref().is_none_or(|authorizer| {
             let (principal, ip) = (session.principal(), session.peer_ip());
             self.shard
                 .with_image(|image| authorizer.allows_cluster_action(image.acls(), principal, ip))

@@ -10,8 +10,7 @@ mod activity;
 mod answer;
 mod audit;
 mod authentication;
-#[doc(hidden)]
-pub mod authorization;
+mod authorization;
 mod broker;
 mod connection;
 mod connection_memory;
@@ -42,7 +41,6 @@ mod peer_allowance;
 mod produce_window;
 mod profiling;
 mod quotas;
-mod released;
 mod replication_stream;
 mod request_memory;
 mod response_memory;
@@ -55,6 +53,7 @@ mod telemetry;
 mod unsent_responses;
 mod zero_copy;
 
+pub use authorization::Resource;
 pub use broker::{Broker, BrokerInfo, StartError};
 pub use cpu_layout::{CpuLayout, HostCpus, cpu_list_text};
 pub use loggers::Loggers;

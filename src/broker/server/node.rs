@@ -12,7 +12,6 @@ use ringlog_settings::security::stores::ListenerStores;
 
 use super::audit::Audit;
 use super::authentication::Gate;
-use super::authorization::Authorizer;
 use super::connections::Connections;
 use super::creators::Creators;
 use super::delegation_tokens::DelegationTokens;
@@ -59,10 +58,8 @@ pub(super) struct Node {
     /// Set if a listener uses TLS.
     pub(super) stores: Option<Arc<ListenerStores>>,
     /// Set if `authorizer.class.name` is.
-    pub(super) acl_authorizer: Option<Arc<StandardAuthorizer>>,
+    pub(super) authorizer: Option<Arc<StandardAuthorizer>>,
     pub(super) missing_authorizer: Option<MissingAuthorizer>,
-    /// Set by tests only.
-    pub(super) authorizer: Option<Arc<dyn Authorizer>>,
     pub(super) audit: Audit,
     pub(super) quotas: Arc<QuotaBuckets>,
     /// Set if clients may send their metrics.

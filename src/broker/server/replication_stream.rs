@@ -58,7 +58,7 @@ pub(super) async fn serve(
     revoked: impl Future<Output = ()>,
 ) {
     let access = FollowerAccess {
-        authorizer: node.acl_authorizer.clone(),
+        authorizer: node.authorizer.clone(),
         principal: session.principal().to_owned(),
         ip: session.peer_ip(),
         expires_at: session.expires_at(),

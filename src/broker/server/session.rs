@@ -45,7 +45,7 @@ pub(super) enum Phase {
 }
 
 /// The client at the other end of a connection.
-pub struct Session {
+pub(super) struct Session {
     principal: OnceCell<String>,
     pub(super) peer: SocketAddr,
     /// Whether the controller listener accepted the connection.
@@ -204,12 +204,12 @@ impl Session {
     }
 
     /// Returns the principal in Kafka's notation, such as `User:alice`.
-    pub fn principal(&self) -> &str {
+    pub(super) fn principal(&self) -> &str {
         self.principal.get().map_or(ANONYMOUS, String::as_str)
     }
 
     /// Returns the client's address. An IPv4 client of an IPv6 listener has its IPv4 address.
-    pub fn peer_ip(&self) -> IpAddr {
+    pub(super) fn peer_ip(&self) -> IpAddr {
         self.peer.ip().to_canonical()
     }
 

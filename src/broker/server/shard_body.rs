@@ -20,7 +20,6 @@ use ringlog_storage::log::{BrokenCleaning, BrokenJournal, Landmarks};
 
 use super::acceptor::{Acceptor, IpLimits, THROTTLED_COUNT_MAX, Told, Waiting};
 use super::authentication::{Gate, open_session};
-use super::authorization::Authorizer;
 use super::broker::BrokerInfo;
 use super::connection::Connection;
 use super::connections::{ConnectionCounts, Connections};
@@ -76,7 +75,6 @@ pub struct BrokerPlan {
     /// Memory left to the page cache; `None` if unknown.
     page_cache_bytes: Option<u64>,
     process_limits: ProcessLimits,
-    authorizer: Option<Arc<dyn Authorizer>>,
     /// Set by shard 0 before any shard serves connections.
     security: Arc<OnceLock<BrokerSecurity>>,
     /// Set like `security`.
@@ -110,7 +108,6 @@ impl BrokerPlan {
             snapshot_requests: SnapshotRequests::default(),
             page_cache_bytes: None,
             process_limits: ProcessLimits::default(),
-            authorizer: None,
             security: Arc::default(),
             metrics_address: Arc::default(),
             watchdog: None,
@@ -126,7 +123,6 @@ impl BrokerPlan {
     }
 
     /// For simulations only: breaks a rule of the journal.
-    #[doc(hidden)]
     pub fn with_broken_journal(self, broken: Option<BrokenJournal>) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.with_broken_journal(broken),
@@ -135,7 +131,6 @@ impl BrokerPlan {
     }
 
     /// For simulations only: breaks a rule of compaction.
-    #[doc(hidden)]
     pub fn with_broken_cleaning(self, broken: Option<BrokenCleaning>) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.with_broken_cleaning(broken),
@@ -144,7 +139,6 @@ impl BrokerPlan {
     }
 
     /// For simulations only: breaks a rule of replication.
-    #[doc(hidden)]
     pub fn with_broken_replication(self, broken: Option<BrokenReplication>) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.with_broken_replication(broken),
@@ -153,21 +147,18 @@ impl BrokerPlan {
     }
 
     /// For simulations only: moves partitions between shards at random.
-    #[doc(hidden)]
     pub fn with_random_moves(mut self, moves: Option<RandomMoves>) -> BrokerPlan {
         self.shards.random_moves = moves;
         self
     }
 
     /// For simulations only: changes the records that a mirror's source returns.
-    #[doc(hidden)]
     pub fn with_source_fault(mut self, fault: fn(&[u8]) -> bytes::Bytes) -> BrokerPlan {
         self.shards = self.shards.with_source_fault(fault);
         self
     }
 
     /// For simulations only: replaces the object store.
-    #[doc(hidden)]
     pub fn with_store(self, store: ringlog_runtime::io::store::ObjectStore) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.with_store(store),
@@ -176,7 +167,6 @@ impl BrokerPlan {
     }
 
     /// For simulations only: records every metadata image that a shard applies.
-    #[doc(hidden)]
     pub fn with_image_log(self, log: ImageLog) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.with_image_log(log),
@@ -197,10 +187,6 @@ impl BrokerPlan {
             page_cache_bytes: Some(bytes),
             ..self
         }
-    }
-
-    pub(super) fn with_authorizer(self, authorizer: Option<Arc<dyn Authorizer>>) -> BrokerPlan {
-        BrokerPlan { authorizer, ..self }
     }
 
     pub(super) fn with_watchdog(mut self, watchdog: Watchdog) -> BrokerPlan {
@@ -489,9 +475,8 @@ fn serve_connections(
         creators: plan.creators.clone(),
         listings: Listings::new(&plan.listings),
         stores: security.stores.clone(),
-        acl_authorizer: security.authorizer.clone(),
+        authorizer: security.authorizer.clone(),
         missing_authorizer: MissingAuthorizer::new(&plan.config),
-        authorizer: plan.authorizer.clone(),
         audit: security.audit.clone(),
         quotas: Arc::clone(&security.quotas),
     });

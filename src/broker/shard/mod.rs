@@ -47,23 +47,18 @@ pub(crate) use kernel::fetch::query::{
     DeferredRange, DeferredRecords, DiskPath, DiskReads, FetchQuery, FetchReader, PartitionQuery,
     PartitionRead, PendingPath, PendingRead, RangeChunk, RangeQuery, ResidentRecords,
 };
-pub use kernel::fetch::released::{FetchOutcome, FetchWait};
 pub(crate) use kernel::fetch::subscription::{Subscription, SubscriptionTerms};
 pub use kernel::image_log::ImageLog;
-pub(crate) use kernel::items::OffsetResult;
-pub use kernel::items::{
-    DeleteRecordsItem, EpochEndItem, FetchItem, FetchLimits, Incoming, ListOffsetsItem,
-    ProduceItem, RangeItem, RangeRead, RecordsRange, ServerEvent,
+pub(crate) use kernel::items::{
+    DeleteRecordsItem, EpochEndItem, Incoming, ListOffsetsItem, ListedOffset, ServerEvent,
 };
 pub use kernel::lifecycle::ServerStart;
 pub use kernel::metadata::state::TopicView;
 pub use kernel::progress::{StartupProgress, StartupState};
-pub use kernel::released::{ListedOffset, ProduceOutcome};
 pub(crate) use kernel::replicas::describe::RemoteLogs;
 pub use kernel::replicas::describe::{DescribedLogDir, LogSize};
 pub(crate) use kernel::replicas::enlistment::Transaction;
 pub use kernel::replicas::leader_epochs::EpochEnd;
-pub(crate) use kernel::replicas::list_offsets::OffsetQuery;
 pub(crate) use kernel::replicas::moves::MoveProgress;
 pub(crate) use kernel::replicas::produce_entry::{
     BatchLocation, EntryState, ProduceBatch, ProduceEntries, ProduceEntry, Sequences,
@@ -74,5 +69,4 @@ pub(crate) use kernel::replication::push::access::FollowerAccess;
 pub(crate) use kernel::replication::push::receiver::GrantedStream;
 pub(crate) use share::message::{AcquireTerms, AcquiredRecords, Capacity};
 pub(crate) use share::session::{ShareConnection, ShareSession, ShareWait};
-pub use startup::format::FormatOutcome;
 pub use startup::format::Formatted;

@@ -10,7 +10,7 @@ use std::io::{Read, Write};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use ringlog_base::types::{Release, TopicId};
-use ringlog_broker::shard::{FormatOutcome, Shard};
+use ringlog_broker::shard::{Formatted, Shard};
 use ringlog_formats::log_state::FirstQuorum;
 use ringlog_runtime::io::{self, ReactorOptions};
 use ringlog_settings::config::{BrokerConfig, InitialVoters};
@@ -190,7 +190,7 @@ impl FormatArgs {
         &self,
         config: &BrokerConfig,
         member_of: Option<&FirstQuorum>,
-    ) -> Result<Option<FormatOutcome>> {
+    ) -> Result<Option<Formatted>> {
         let credentials = scram::parse_all(&self.add_scram)?;
         io::preflight_client()?;
         let driver = io::DriverOptions::of_tool(config.io_driver());
@@ -256,10 +256,10 @@ fn report(
     args: &FormatArgs,
     config: &BrokerConfig,
     member_of: Option<&FirstQuorum>,
-    outcome: &FormatOutcome,
+    outcome: &Formatted,
 ) -> Vec<String> {
-    let (mut lines, cluster_id) = (Vec::new(), &outcome.formatted.cluster_id);
-    for (path, was_there) in &outcome.formatted.directories {
+    let (mut lines, cluster_id) = (Vec::new(), &outcome.cluster_id);
+    for (path, was_there) in &outcome.directories {
         let path = path.display();
         lines.push(if *was_there {
             format!("{path} is already formatted for cluster {cluster_id}")
@@ -293,7 +293,7 @@ fn report(
 fn quorum_notes(
     config: &BrokerConfig,
     member_of: Option<&FirstQuorum>,
-    outcome: &FormatOutcome,
+    outcome: &Formatted,
 ) -> Vec<String> {
     let (cluster, stored) = (config.cluster(), &outcome.first_quorum);
     let mut notes = Vec::new();
@@ -304,7 +304,7 @@ fn quorum_notes(
             "{option} has no effect, because this node was first formatted differently"
         ));
     }
-    let mut directories = outcome.formatted.directories.iter();
+    let mut directories = outcome.directories.iter();
     let is_new = directories.all(|(_, was_there)| !was_there);
     let is_new_controller = is_new && cluster.is_controller && cluster.voters.is_empty();
     let own_port = cluster.controller_address.map_or(0, |(_, port)| port);

@@ -19,7 +19,6 @@ fn is_in_image() -> bool {
 ///
 /// The working directory is `/`, as in Kafka's image. Ringlog's programs cannot write there, and
 /// existing volumes hold the files that have relative paths, such as the monitor's database.
-#[doc(hidden)]
 pub fn enter_image_volume() {
     if std::env::current_dir().is_ok_and(|it| it == Path::new("/")) && is_in_image() {
         // A user who cannot enter the volume can still run the commands that need no file.

@@ -145,7 +145,7 @@ pub fn run_and_announce(args: &ConfigArgs, announce: &dyn Fn()) -> Result<()> {
     log_output::start_thread().context("cannot start the thread for log output")?;
     let progress = StartupProgress::default();
     let service = ServiceReports::start(&progress, &stop)?;
-    let broker = match Broker::start_observed(config.clone(), stop, None, progress) {
+    let broker = match Broker::start_observed(config.clone(), stop, progress) {
         Err(StartError::Shard(error)) if error.is_interrupted() => {
             logging::info!("{error}");
             return Ok(());
@@ -198,6 +198,7 @@ fn banner(broker: &Broker, config: &BrokerConfig) {
         metrics_address,
         log_dirs,
         disk,
+        ..
     } = broker.info();
     let mut lines = vec![
         format!("Ringlog {} listens on {address}", env!("CARGO_PKG_VERSION")),

@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use ringlog_broker::server::authorization::Resource;
+use ringlog_broker::server::Resource;
 
 use crate::broker::TestBroker;
 use crate::eventually;

@@ -1,10 +1,8 @@
 //! A broker in this process, on a directory of its own.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use ringlog_base::metrics::Snapshot;
-use ringlog_broker::server::authorization::Authorizer;
 use ringlog_broker::server::{Broker, BrokerInfo};
 use ringlog_runtime::io::StopSignal;
 use ringlog_settings::config::BrokerConfig;
@@ -57,24 +55,15 @@ pub(crate) struct TestBroker {
     /// `None` while it is stopped.
     running: Option<Broker>,
     directory: TempDir,
-    authorizer: Option<Arc<dyn Authorizer>>,
 }
 
 impl TestBroker {
     /// Starts one on a new directory.
     pub(crate) fn start(more: &[&str]) -> TestBroker {
-        TestBroker::start_with_authorizer(more, None)
-    }
-
-    pub(crate) fn start_with_authorizer(
-        more: &[&str],
-        authorizer: Option<Arc<dyn Authorizer>>,
-    ) -> TestBroker {
         let directory = directory();
         let mut broker = TestBroker {
             running: None,
             directory,
-            authorizer,
         };
         broker.start_again(more);
         broker
@@ -92,8 +81,7 @@ impl TestBroker {
         log_to_stderr();
         let overrides = settings(self.directory.path(), more);
         let config = BrokerConfig::load(None, &overrides).expect("a sound configuration");
-        let authorizer = self.authorizer.clone();
-        let started = Broker::start_with_authorizer(config, StopSignal::new(), authorizer);
+        let started = Broker::start(config, StopSignal::new());
         self.running = Some(started.expect("the broker starts"));
     }
 

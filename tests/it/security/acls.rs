@@ -4,8 +4,8 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::*;
 use ringlog_base::protocol::Api;
-use ringlog_broker::server::authorization::Operation::{self, Describe, Read, Write};
-use ringlog_broker::server::authorization::Resource;
+use ringlog_base::types::AclOperation::{self, Describe, Read, Write};
+use ringlog_broker::server::Resource;
 
 use crate::broker::TestBroker;
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
@@ -55,7 +55,7 @@ pub(crate) fn allow_all(resource: Resource<'_>) -> AclCreation {
         Resource::TransactionalId(name) => (5, name),
         Resource::DelegationToken(id) => (6, id),
         Resource::User(principal) => (7, principal),
-        _ => (4, "kafka-cluster"),
+        Resource::Cluster => (4, "kafka-cluster"),
     };
     AclCreation::default()
         .with_resource_type(resource_type)
@@ -67,11 +67,11 @@ pub(crate) fn allow_all(resource: Resource<'_>) -> AclCreation {
         .with_permission_type(ALLOW)
 }
 
-pub(crate) fn allow(operation: Operation, resource: Resource<'_>) -> AclCreation {
+pub(crate) fn allow(operation: AclOperation, resource: Resource<'_>) -> AclCreation {
     allow_all(resource).with_operation(operation as i8)
 }
 
-pub(crate) fn deny(operation: Operation, resource: Resource<'_>) -> AclCreation {
+pub(crate) fn deny(operation: AclOperation, resource: Resource<'_>) -> AclCreation {
     allow(operation, resource).with_permission_type(DENY)
 }
 

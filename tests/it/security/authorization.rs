@@ -1,7 +1,7 @@
 //! Every API checks Kafka's operation on Kafka's resource, and responds to a denial as Kafka does.
 //!
-//! Each case runs against a test authorizer that denies exactly its permissions, and against DENY
-//! ACLs. Every API in the broker's table needs a case, which also runs for a user without ACLs.
+//! Each case runs against DENY ACLs for exactly its permissions. Every API in the broker's table
+//! needs a case, which also runs for a user without ACLs.
 
 mod cluster_probes;
 mod group_probes;
@@ -11,25 +11,22 @@ pub(crate) mod share_probes;
 mod streams_probes;
 mod transaction_probes;
 
-use std::sync::{Arc, Mutex};
-
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use ringlog_base::protocol::{APIS, Api, CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
-use ringlog_broker::server::authorization::Operation::{
+use ringlog_base::types::AclOperation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
     IdempotentWrite, Read, Write,
 };
-use ringlog_broker::server::authorization::Resource::{self, Cluster};
-use ringlog_broker::server::authorization::{Authorizer, Session};
+use ringlog_broker::server::Resource::{self, Cluster};
 
 use crate::broker::TestBroker;
 use crate::security::acls;
 use crate::topics::{Topic, create};
 use crate::wire::Wire;
 
-type Rules = &'static [(Operation, Resource<'static>)];
+type Rules = &'static [(AclOperation, Resource<'static>)];
 
 /// Sends one request, and returns the error code or another field of the response.
 type Probe = fn(&mut Wire, &Topic) -> i32;
@@ -293,28 +290,6 @@ const SETTINGS: [&str; 12] = [
     "transaction.state.log.num.partitions=1",
 ];
 
-/// Allows everything that is not in its list.
-#[derive(Default)]
-struct DenyList(Mutex<Vec<(Operation, Resource<'static>)>>);
-
-impl DenyList {
-    fn set(&self, denied: &[(Operation, Resource<'static>)]) {
-        *self.0.lock().unwrap() = denied.to_vec();
-    }
-}
-
-impl Authorizer for DenyList {
-    fn allows(&self, session: &Session, operation: Operation, resource: Resource<'_>) -> bool {
-        assert_eq!(session.principal(), "User:ANONYMOUS");
-        assert!(session.peer_ip().is_loopback());
-        !self.0.lock().unwrap().contains(&(operation, resource))
-    }
-
-    fn allows_on_any_topic(&self, session: &Session, operation: Operation) -> bool {
-        self.allows(session, operation, TOPIC)
-    }
-}
-
 fn fresh_topics(wire: &mut Wire) -> Topic {
     probes::delete_if_present(wire, "t");
     probes::delete_if_present(wire, "new");
@@ -344,24 +319,41 @@ fn every_streams_api_denies_as_kafka_does() {
     check_cases(Suite::Streams);
 }
 
+/// Returns ACLs that allow everything and then deny `rules`.
+fn all_but(api: Api, rules: &[(AclOperation, Resource<'static>)]) -> Vec<AclCreation> {
+    let every_topic = Resource::Topic("*");
+    let every_group = Resource::Group("*");
+    let every_id = Resource::TransactionalId("*");
+    let everything = [Cluster, every_topic, every_group, every_id].map(acls::allow_all);
+    let denials = rules
+        .iter()
+        .map(|&(operation, resource)| match (api, resource) {
+            // WRITE on any other topic would suffice.
+            (Api::InitProducerId, TOPIC) => acls::deny(operation, every_topic),
+            _ => acls::deny(operation, resource),
+        });
+    denials.chain(everything).collect()
+}
+
+/// Checks that a DENY ACL outweighs access to everything, and that any one permission suffices.
 fn check_cases(suite: Suite) {
-    let list = Arc::new(DenyList::default());
-    let broker = TestBroker::start_with_authorizer(&SETTINGS, Some(list.clone()));
-    let wire = &mut broker.connect();
-    for (index, &(api, rules, probe, expected)) in suite.cases().iter().enumerate() {
-        let case = format!("case {index}, {api:?} without {rules:?}");
+    let broker = acls::start(&SETTINGS);
+    let admin = &mut acls::admin(&broker);
+    for (index, &case) in suite.cases().iter().enumerate() {
+        let (api, rules, probe, expected) = case;
+        check_with_acls(&broker, (case, suite), all_but(api, rules));
         for granted in 0..rules.len() {
-            list.set(&[]);
-            let topic = suite.prepare(wire);
-            let before = suite.state(wire);
-            list.set(rules);
-            assert_eq!(probe(wire, &topic), expected, "{case}");
-            list.set(&[]);
-            assert_eq!(suite.state(wire), before, "{case}: something changed");
+            let topic = suite.prepare(admin);
             let mut still_denied = rules.to_vec();
             still_denied.remove(granted);
-            list.set(&still_denied);
-            assert_ne!(probe(wire, &topic), expected, "{case} but {granted}");
+            acls::add(admin, all_but(api, &still_denied));
+            let result = probe(&mut acls::user(&broker), &topic);
+            assert_ne!(
+                result, expected,
+                "case {index}, {api:?} with {:?}",
+                rules[granted]
+            );
+            acls::delete_all(admin);
         }
     }
 }
@@ -414,31 +406,13 @@ fn every_api_of_the_table_denies_a_user_without_acls() {
 }
 
 #[test]
-fn a_deny_acl_outweighs_access_to_everything() {
-    let broker = acls::start(&SETTINGS);
-    let every_topic = Resource::Topic("*");
-    let (every_group, every_id) = (Resource::Group("*"), Resource::TransactionalId("*"));
-    for case @ ((api, rules, ..), _) in all_cases() {
-        let everything = [Cluster, every_topic, every_group, every_id].map(acls::allow_all);
-        let denials = rules
-            .iter()
-            .map(|&(operation, resource)| match (api, resource) {
-                // WRITE on any other topic would suffice.
-                (Api::InitProducerId, TOPIC) => acls::deny(operation, every_topic),
-                _ => acls::deny(operation, resource),
-            });
-        check_with_acls(&broker, case, denials.chain(everything).collect());
-    }
-}
-
-#[test]
 fn a_denied_part_does_not_affect_the_rest_of_a_request() {
-    let list = Arc::new(DenyList::default());
-    let broker = TestBroker::start_with_authorizer(&[], Some(list.clone()));
-    let wire = &mut broker.connect();
-    create(wire, "t", 1, &[]);
-    create(wire, "u", 1, &[]);
-    list.set(&[(AlterConfigs, TOPIC)]);
+    let broker = acls::start(&[]);
+    let admin = &mut acls::admin(&broker);
+    create(admin, "t", 1, &[]);
+    create(admin, "u", 1, &[]);
+    acls::add(admin, all_but(Api::AlterConfigs, &[(AlterConfigs, TOPIC)]));
+    let wire = &mut acls::user(&broker);
     let codes = probes::replace_configs(wire, 2, &["t", "absent", "u"]);
     let expected = [
         ResponseError::TopicAuthorizationFailed.code(),

@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use ringlog_broker::server::authorization::{Operation, Resource};
+use ringlog_base::types::AclOperation;
+use ringlog_broker::server::Resource;
 use ringlog_settings::security::tls::generate::{Authority, Subject, Validity};
 
 use crate::cluster::push::{metric, wait_for_replicas};
@@ -212,7 +213,7 @@ fn only_a_follower_that_has_lost_its_permission_falls_back() {
     // Node 3 has the same ACLs, but its followers are super users.
     cluster.create_topic("other", &[&[3, 2]], &[]);
     wait_for_replicas(&cluster, 2, 2, 0);
-    let denial = acls::deny(Operation::ClusterAction, Resource::Cluster);
+    let denial = acls::deny(AclOperation::ClusterAction, Resource::Cluster);
     acls::add(
         &mut cluster.connect(1),
         [denial.with_principal(text("User:node"))],

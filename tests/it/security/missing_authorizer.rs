@@ -1,7 +1,7 @@
 //! A node without an authorizer, whose metadata has ACLs.
 
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
-use ringlog_broker::server::authorization::Resource;
+use ringlog_broker::server::Resource;
 
 use crate::broker::TestBroker;
 use crate::cluster_harness::{Roles, TestCluster, wait_for};

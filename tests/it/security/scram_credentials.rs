@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest, SaslAuthenticateRequest,
 };
 use nix::sys::signal::Signal;
-use ringlog_broker::server::authorization::Resource;
+use ringlog_broker::server::Resource;
 
 use crate::broker::{TestBroker, directory};
 use crate::commands::log_files::log;

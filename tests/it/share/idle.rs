@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use ringlog_base::metrics::Counter;
-use ringlog_broker::server::authorization::Resource;
+use ringlog_broker::server::Resource;
 
 use crate::config::apis::set;
 use crate::eventually;

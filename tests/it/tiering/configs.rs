@@ -8,8 +8,9 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::{AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest};
 use ringlog_base::protocol::from_uuid;
+use ringlog_base::types::AclOperation;
 use ringlog_base::types::ErrorCode::{ClusterAuthorizationFailed, InvalidConfig};
-use ringlog_broker::server::authorization::{Operation, Resource};
+use ringlog_broker::server::Resource;
 
 use crate::admin::create_topics::delete;
 use crate::broker::TestBroker;
@@ -245,13 +246,16 @@ fn a_restore_needs_alter_on_the_cluster() {
     let store = TestStore::new();
     let broker = acls::start(&store.settings(&[]));
     let (admin, user) = (&mut acls::admin(&broker), &mut acls::user(&broker));
-    acls::add(admin, [acls::allow(Operation::Create, Resource::Cluster)]);
+    acls::add(
+        admin,
+        [acls::allow(AclOperation::Create, Resource::Cluster)],
+    );
     assert_eq!(try_create(user, "plain", &[TIERED]).0, 0);
     assert_eq!(
         try_create(user, "t", &RESTORED).0,
         code(ClusterAuthorizationFailed)
     );
-    acls::add(admin, [acls::allow(Operation::Alter, Resource::Cluster)]);
+    acls::add(admin, [acls::allow(AclOperation::Alter, Resource::Cluster)]);
     assert_eq!(try_create(user, "t", &RESTORED).0, 0);
 }
 

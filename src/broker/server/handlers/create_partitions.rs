@@ -37,7 +37,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         };
         let created = match request.timeout_ms {
             _ if allowed.is_empty() => Some(Ok(Vec::new())),
-            1.. => call.node.shard.submit_create_partitions(asked).await,
+            1.. => call.node.shard.create_partitions(asked).await,
             _ => Some(Err(KafkaErrorCode::REQUEST_TIMED_OUT)),
         };
         let created = created.ok_or(CloseReason::Stopping)?;

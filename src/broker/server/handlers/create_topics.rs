@@ -50,7 +50,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         };
         let created = match allowed.is_empty() {
             true => Some(Ok(Vec::new())),
-            false => call.node.shard.submit_create_topics(asked).await,
+            false => call.node.shard.create_topics(asked).await,
         };
         let created = created.ok_or(CloseReason::Stopping)?;
         let description = call.node.shard.broker_settings().describe_topics();

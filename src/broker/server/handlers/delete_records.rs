@@ -46,7 +46,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 items.extend(item);
             }
         }
-        let deleted = call.node.shard.delete_records_within(items, timeout).await;
+        let deleted = call.node.shard.delete_records(items, timeout).await;
         let mut deleted = deleted.ok_or(CloseReason::Stopping)?.into_iter();
         let mut slots = slots.into_iter();
         let topics = asked.into_iter().map(|(name, partitions)| {

@@ -36,7 +36,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         };
         let deleted = match request.timeout_ms {
             _ if topics.is_empty() => Some(Ok(Vec::new())),
-            1.. => call.node.shard.submit_delete_topics(asked).await,
+            1.. => call.node.shard.delete_topics(asked).await,
             _ => Some(Err(KafkaErrorCode::REQUEST_TIMED_OUT)),
         };
         let deleted = deleted.ok_or(CloseReason::Stopping)?;

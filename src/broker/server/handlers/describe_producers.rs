@@ -48,7 +48,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 });
             }
         }
-        let described = call.node.shard.query_producers(asked).await;
+        let described = call.node.shard.describe_producers(asked).await;
         let mut described = described.ok_or(CloseReason::Stopping)?.into_iter();
         let mut refused = refused.into_iter();
         let topics = request.topics.iter().map(|topic| {

@@ -94,7 +94,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         };
         if let Some(fetch) = session {
             if !call.has_room_for(fetch.partition_count(), size_of::<FetchPartition>()) {
-                shard.evict_session(is_follower, fetch.session_id());
+                shard.evict_fetch_session(is_follower, fetch.session_id());
                 return session_error(
                     &call,
                     KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND,

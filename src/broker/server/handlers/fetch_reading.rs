@@ -534,8 +534,8 @@ fn subscribe(
     session: Option<&IncrementalFetch>,
 ) -> Box<Subscription> {
     let (shard, mut id) = (&call.node.shard, call.session.subscription_id.take());
-    // An error applies to parked partitions too, and a custom authorizer may change at any time.
-    if !is_well_formed(request) || call.node.authorizer.is_some() {
+    // An error applies to parked partitions too.
+    if !is_well_formed(request) {
         shard.take_subscription(id.take());
     }
     let terms = SubscriptionTerms {
@@ -552,7 +552,7 @@ fn subscribe(
 
 /// Returns `None` if nothing can end the follower's access.
 fn follower_access(call: &Call) -> Option<Arc<FollowerAccess>> {
-    let (authorizer, expires_at) = (&call.node.acl_authorizer, call.session.expires_at());
+    let (authorizer, expires_at) = (&call.node.authorizer, call.session.expires_at());
     (authorizer.is_some() || expires_at.is_some()).then(|| {
         Arc::new(FollowerAccess {
             authorizer: authorizer.clone(),

@@ -128,7 +128,7 @@ impl Call {
     }
 
     pub(super) fn group_client(&self) -> Client {
-        let authorizer = self.node.acl_authorizer.as_ref();
+        let authorizer = self.node.authorizer.as_ref();
         let authorizer = authorizer.filter(|_| self.header.api_key == Api::ConsumerGroupHeartbeat);
         let subscriber = authorizer.map(|authorizer| Subscriber {
             authorizer: Arc::clone(authorizer),

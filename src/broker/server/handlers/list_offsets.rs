@@ -37,7 +37,7 @@ use ringlog_machines::partition::{Isolation, OffsetSpec};
 
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::shard::{ListOffsetsItem, OffsetQuery, OffsetResult, TopicView};
+use crate::shard::{ListOffsetsItem, ListedOffset, TopicView};
 
 /// The first version whose response has the leader epoch.
 const LEADER_EPOCH_VERSION_MIN: i16 = 4;
@@ -78,12 +78,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                         .and_then(|isolation| item(&call, view.as_ref(), partition, isolation))
                     {
                         Ok(item) => {
-                            let is_pending_upload = partition.timestamp == PENDING_UPLOAD;
-                            items.push(OffsetQuery {
-                                item,
-                                is_pending_upload,
-                                timeout,
-                            });
+                            items.push(ListOffsetsItem { timeout, ..item });
                             Slot::Asked
                         }
                         Err(error) => Slot::Refused(error),
@@ -93,7 +88,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 slots.push(slot);
             }
         }
-        let listed = call.node.shard.query_offsets(items).await;
+        let listed = call.node.shard.list_offsets(items).await;
         let mut listed = listed.ok_or(CloseReason::Stopping)?.into_iter();
         let mut slots = slots.into_iter();
         let topics = request.topics.iter().filter_map(|topic| {
@@ -101,7 +96,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 let offset = match slots.next().expect("a slot for each partition") {
                     Slot::Repeated => return None,
                     Slot::Asked => listed.next().expect("an offset for each item"),
-                    Slot::Refused(error) => OffsetResult::failed(error),
+                    Slot::Refused(error) => ListedOffset::failed(error),
                 };
                 Some(response(&call, partition.partition_index, offset))
             });
@@ -162,10 +157,12 @@ fn item(
         current_leader_epoch: partition.current_leader_epoch,
         spec,
         isolation,
+        is_pending_upload: partition.timestamp == PENDING_UPLOAD,
+        timeout: None,
     })
 }
 
-fn response(call: &Call, index: i32, mut listed: OffsetResult) -> ListOffsetsPartitionResponse {
+fn response(call: &Call, index: i32, mut listed: ListedOffset) -> ListOffsetsPartitionResponse {
     let version = call.header.api_version;
     let is_new_to_it = version < OFFSET_NOT_AVAILABLE_VERSION_MIN;
     if listed.error == KafkaErrorCode::OFFSET_NOT_AVAILABLE && is_new_to_it {

@@ -38,7 +38,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 items.extend(item);
             }
         }
-        let ends = call.node.shard.query_epoch_ends(items).await;
+        let ends = call.node.shard.epoch_ends(items).await;
         let mut ends = ends.ok_or(CloseReason::Stopping)?.into_iter();
         let mut slots = slots.into_iter();
         let topics = request.topics.into_iter().map(|topic| {

@@ -338,8 +338,10 @@ async fn add_log_start_offsets(
         current_leader_epoch: -1,
         spec: OffsetSpec::Earliest,
         isolation: Isolation::LogEnd,
+        is_pending_upload: false,
+        timeout: None,
     });
-    let listed = call.node.shard.look_up_offsets(asked.collect()).await;
+    let listed = call.node.shard.list_offsets(asked.collect()).await;
     let listed = listed.ok_or(CloseReason::Stopping)?;
     for (&index, listed) in indexes.iter().zip(listed) {
         let mut result = entries[index].result();
@@ -366,7 +368,7 @@ fn validate_here(
 ) -> Result<ProduceBatch, BatchError> {
     let (shard, mut limits) = (&call.node.shard, limits_of(call, view));
     limits.decompressed_size_max = limits.decompressed_size_max.min(UNPACKED_HERE_SIZE_MAX);
-    let size_max = || shard.decompressed_record_size_max(view.topic_id);
+    let size_max = || view.decompressed_record_size_max();
     let records = sent.bytes(frame);
     match shard.with_decompressor(|it| validate_in_place(records, &limits, &size_max, it))? {
         Validation::Unchanged { header, .. } => Ok(ProduceBatch {
@@ -392,7 +394,7 @@ async fn validate_again(
         _ => return Err((error, Vec::new())),
     }
     let limits = limits_of(call, view);
-    let size_max = call.node.shard.decompressed_record_size_max(view.topic_id);
+    let size_max = view.decompressed_record_size_max();
     let _turn = call.node.unpacking.acquire(1).await;
     let validating = move || validate(&records, &limits, size_max, &mut Decompressor::new());
     call.node.reactor.beside(validating).await

@@ -93,7 +93,7 @@ impl Call {
     /// Authorizes a request about ACLs, which also needs an authorizer.
     pub(super) fn authorize_acl_access(&self, operation: AclOperation) -> Checked<()> {
         self.authorize_on_cluster(operation)?;
-        let message = match (&self.node.acl_authorizer, operation) {
+        let message = match (&self.node.authorizer, operation) {
             (Some(_), _) => return Ok(()),
             (None, AclOperation::Describe) => "No Authorizer is configured on the broker",
             (None, _) => "No Authorizer is configured.",

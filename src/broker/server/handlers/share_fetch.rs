@@ -94,9 +94,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         }
         call.lap(RequestStage::Handle);
         let settings = call.node.shard.share_group_settings(session.group_id());
-        // An embedder's authorizer can change its decisions at any time.
-        let is_cacheable = call.node.authorizer.is_none();
-        let wait = session.begin_fetch(&update, is_cacheable, |key| {
+        let wait = session.begin_fetch(&update, |key| {
             let Err(failure) = check_partition(&call, key) else {
                 return true;
             };

@@ -69,7 +69,7 @@ impl Call {
     ) -> Option<Result<Vec<ConfigAlteration>, KafkaErrorCode>> {
         let shard = &self.node.shard;
         if change != StoreChange::Sets || !shard.is_cluster() {
-            return shard.submit_alter_configs(request).await;
+            return shard.alter_configs(request).await;
         }
         let node_id = self.node.config.node_id;
         let request = ClusterRequest::AlterListenerStores { node_id, request };

@@ -106,7 +106,7 @@ async fn create_topics(call: &Call, heartbeat: &mut StreamsHeartbeat) -> Result<
         }
         topics.push(new_topic(call, topic));
     }
-    let created = call.node.shard.submit_create_topics(CreateTopics {
+    let created = call.node.shard.create_topics(CreateTopics {
         topics,
         validate_only: false,
     });

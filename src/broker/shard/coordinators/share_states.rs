@@ -104,7 +104,7 @@ async fn run(shard: Shard, host: Rc<ShareHost>) {
             partition,
             before_offset,
         };
-        let pruning = shard.delete_records_within(vec![item], DEFAULT_TIMEOUT);
+        let pruning = shard.delete_records(vec![item], DEFAULT_TIMEOUT);
         let pruned = pruning.await.unwrap_or_default();
         if let Some(Err(error)) = pruned.first()
             && !host.is_unloaded()

@@ -1,6 +1,5 @@
 //! Opens a connection to another broker's inter-broker listener.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -16,9 +15,8 @@ pub(crate) const REPLICA_CLIENT_ID: &str = crate::profile::REPLICA_CLIENT_ID;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Shared by all shards, and set before the node joins its cluster. The wrapper keeps the public
-/// `ShardPlan` unwind-safe, as it was released; the value never changes once it is set.
-pub(in crate::shard) type InterBrokerSecurity = Arc<AssertUnwindSafe<OnceLock<ClientSecurity>>>;
+/// Shared by all shards, and set before the node joins its cluster.
+pub(in crate::shard) type InterBrokerSecurity = Arc<OnceLock<ClientSecurity>>;
 
 /// Why a call to another broker has no result.
 #[derive(Debug, thiserror::Error)]

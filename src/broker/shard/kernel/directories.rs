@@ -152,6 +152,7 @@ impl Directories {
 
 /// The state of a log directory, as reported to operators.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct LogDirState {
     pub path: PathBuf,
     /// `None` if it could not be read at startup.

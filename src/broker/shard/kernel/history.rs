@@ -12,7 +12,7 @@ use ringlog_settings::config::TopicSettings;
 use ringlog_storage::log::{ReadRequest, TimestampOffset};
 
 use super::core::Core;
-use super::items::OffsetResult;
+use super::items::ListedOffset;
 use super::replicas::replica::Replica;
 use super::seams::Outcome;
 
@@ -52,7 +52,7 @@ pub(in crate::shard) trait History: Any + Send {
         core: &'a Rc<Core>,
         replica: &'a Rc<Replica>,
         wanted: HistoryOffset,
-    ) -> Outcome<'a, OffsetResult>;
+    ) -> Outcome<'a, ListedOffset>;
 
     /// Improves on `known`, the local log's result for a timestamp or for the largest one.
     fn search<'a>(

@@ -26,7 +26,6 @@ mod move_delays;
 pub(super) mod plan;
 pub(super) mod profiling;
 pub(super) mod progress;
-pub(super) mod released;
 pub(super) mod replicas;
 pub(super) mod replication;
 pub(super) mod routing;

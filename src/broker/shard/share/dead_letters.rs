@@ -34,7 +34,6 @@ use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::hanging_disk::HANGS_AFTER;
-use crate::shard::kernel::items::ProduceItem;
 use crate::shard::kernel::links::{LinkCall, Links};
 use crate::shard::kernel::metadata::state::TopicView;
 use crate::shard::kernel::replicas::produce_entry::ProduceEntries;
@@ -229,7 +228,7 @@ async fn write(
         ranges,
         originals: originals.unwrap_or_else(|| no_originals(Offset::MAX)),
         limits,
-        record_size_max: shard.decompressed_record_size_max(view.topic_id),
+        record_size_max: view.decompressed_record_size_max(),
         target: TopicIdPartition {
             topic_id: view.topic_id,
             partition: source.partition % view.partition_count.max(1),
@@ -336,7 +335,7 @@ async fn find_or_create(shard: &Shard, name: &str) -> Result<TopicView, WriteErr
             validate_only: false,
         };
         let reason = match shard
-            .submit_create_topics(request)
+            .create_topics(request)
             .await
             .ok_or(WriteError::Stopping)?
         {
@@ -411,8 +410,7 @@ async fn produce(
     let (core, partition) = (&shard.core, call.partition);
     match shard.leader_of(partition) {
         Some((node, _)) if node == core.config().node_id => {
-            let items = vec![ProduceItem { partition, batch }];
-            let entries = ProduceEntries::of_items(items, call.records.len());
+            let entries = ProduceEntries::of_batch(partition, &batch, call.records.len());
             let clock = StageClock::start(PRODUCE_KEY, core.reactor().now());
             let produced = shard.produce_in(None, entries, ACKS_ALL, WRITE_TIMEOUT, clock);
             let entries = produced.await.ok_or(WriteError::Stopping)?.entries;

@@ -60,11 +60,10 @@ impl Shard {
             current_leader_epoch: -1,
             spec: OffsetSpec::Latest,
             isolation: Isolation::ReadUncommitted,
+            is_pending_upload: false,
+            timeout: None,
         });
-        let listed = self
-            .look_up_offsets(items.collect())
-            .await
-            .unwrap_or_default();
+        let listed = self.list_offsets(items.collect()).await.unwrap_or_default();
         let offsets = listed.iter().map(|it| it.offset);
         let mut ends: BTreeMap<_, _> = local.into_iter().zip(offsets).collect();
         for (key, called) in remote {

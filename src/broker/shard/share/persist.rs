@@ -303,8 +303,10 @@ async fn list_offset(shard: &Shard, hosted: &Hosted, spec: OffsetSpec) -> Result
         current_leader_epoch: hosted.leader_epoch,
         spec,
         isolation: Isolation::ReadUncommitted,
+        is_pending_upload: false,
+        timeout: None,
     };
-    let listed = shard.look_up_offsets(vec![item]).await;
+    let listed = shard.list_offsets(vec![item]).await;
     let listed = listed.and_then(|mut all| all.pop());
     let listed = listed.ok_or(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)?;
     match listed.error.is_error() {

@@ -11,13 +11,12 @@ use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_runtime::io::Permit;
 use ringlog_storage::log::{
-    COLD_READ_SIZE, COLD_READ_SIZE_MIN, Log, LogError, ReadOutcome, ReadRequest,
+    COLD_READ_SIZE, COLD_READ_SIZE_MIN, Log, LogError, ReadOutcome, ReadRequest, ReadSource,
 };
 
 use super::registry::{Hosted, Shares};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
-use crate::shard::kernel::fetch::partition_reads::Source;
 use crate::shard::kernel::fetch::ranges::copied;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 
@@ -48,7 +47,7 @@ pub(super) struct Found {
     /// Present for `read_committed`.
     aborted: Option<Rc<[AbortedTransaction]>>,
     pub(super) generation: u64,
-    pub(super) source: Source,
+    pub(super) source: ReadSource,
 }
 
 pub(super) struct Batch<'a> {
@@ -167,7 +166,7 @@ impl Reader {
             next_offset: batches.next_offset,
             aborted: aborted.map(Rc::from),
             generation: view.log.generation(),
-            source: batches.source.into(),
+            source: batches.source,
         }))
     }
 
@@ -321,7 +320,7 @@ pub(super) async fn read(
                 next_offset: batches.next_offset,
                 aborted: is_read_committed.then(|| batches.aborted.into()),
                 generation: log.generation(),
-                source: Source::Remote,
+                source: ReadSource::Remote,
             }
         }));
     }
@@ -357,7 +356,7 @@ async fn read_local(
         next_offset: batches.next_offset,
         aborted,
         generation,
-        source: batches.source.into(),
+        source: batches.source,
     };
     Ok(log.has_same_batches(generation, &offsets).then_some(found))
 }
@@ -393,7 +392,7 @@ mod tests {
                 next_offset: 1,
                 aborted: None,
                 generation: 0,
-                source: Source::Disk,
+                source: ReadSource::Disk,
             },
             ends: Vec::new(),
             used_at: Monotonic(0),

@@ -195,12 +195,11 @@ impl ShareSession {
     /// Starts a fetch, unless the session has been closed or replaced. The caller must call
     /// [`ShareWait::owners`] before it awaits anything, because that reserves the session's watch.
     ///
-    /// If `is_readable` depends only on the metadata (`is_cacheable`), it is not asked again about
-    /// a partition that it has accepted, unless the request names that partition.
+    /// `is_readable` must depend only on the metadata. It is not asked again about a partition that
+    /// it has accepted, unless the request names that partition.
     pub(crate) fn begin_fetch(
         &self,
         request: &SessionRequest,
-        is_cacheable: bool,
         mut is_readable: impl FnMut(TopicIdPartition) -> bool,
     ) -> Option<ShareWait<'_>> {
         let core = &self.core;
@@ -211,7 +210,7 @@ impl ShareSession {
         let (subject, count) = (partitions.first().copied(), partitions.len());
         let reusable = plans.get(&self.ids.holder).filter(|plan| {
             let is_current = plan.connection == self.connection && plan.image.ptr_eq(&image);
-            is_cacheable && is_current && plan.watch.lock().fetch.is_none()
+            is_current && plan.watch.lock().fetch.is_none()
         });
         let (plan, unchecked) = if let Some(plan) = reusable.cloned() {
             let mut unchecked = plan.rejected.get().cloned().unwrap_or_default();

@@ -15,9 +15,11 @@ use crate::shard::kernel::core::Shard;
 use crate::shard::kernel::directories::METADATA_DIRECTORY;
 use crate::shard::kernel::error::ShardError;
 
-/// The result of [`Shard::format_as`].
-pub struct FormatOutcome {
-    pub formatted: Formatted,
+/// The result of formatting.
+pub struct Formatted {
+    pub cluster_id: String,
+    /// In the order of `log.dirs`, and whether each had been formatted before.
+    pub directories: Vec<(PathBuf, bool)>,
     /// Whether the directories are a cluster member's.
     pub is_member: bool,
     /// What the directories were first formatted with.
@@ -28,32 +30,23 @@ pub struct FormatOutcome {
     pub first_release: Release,
 }
 
-/// The result of formatting.
-pub struct Formatted {
-    pub cluster_id: String,
-    /// In the order of `log.dirs`, and whether each had been formatted before.
-    pub directories: Vec<(PathBuf, bool)>,
-}
-
 impl Shard {
     /// Formats the configured log directories that are empty, without starting anything. A new
     /// node whose configuration names other nodes needs `cluster_id`.
     pub async fn format(reactor: &Reactor, config: &BrokerConfig) -> Result<Formatted, ShardError> {
-        let outcome = Shard::format_as(reactor, config, None, &[], Release::CURRENT).await?;
-        Ok(outcome.formatted)
+        Shard::format_as(reactor, config, None, &[], Release::CURRENT).await
     }
 
     /// Like [`Shard::format`]. `credentials` become part of the first metadata. With `member_of`,
     /// a new node is a cluster member even if its configuration names no other node. A node that is
     /// already formatted keeps its mode.
-    #[doc(hidden)]
     pub fn format_as<'a>(
         reactor: &'a Reactor,
         config: &'a BrokerConfig,
         member_of: Option<&'a FirstQuorum>,
         credentials: &'a [SecurityRecord],
         release: Release,
-    ) -> Boxed<'a, Result<FormatOutcome, ShardError>> {
+    ) -> Boxed<'a, Result<Formatted, ShardError>> {
         Box::pin(async move {
             let purpose = member_of.map_or(Purpose::Format, Purpose::FormatMember);
             let locks = DirectoryLocks::default();
@@ -65,10 +58,6 @@ impl Shard {
                 }
                 directories.push((directory.path.clone(), was_there));
             }
-            let formatted = Formatted {
-                cluster_id: claimed.cluster_id,
-                directories,
-            };
             let (disk, first) = (reactor.disk(), &config.log_dirs[METADATA_DIRECTORY]);
             if !credentials.is_empty() {
                 bootstrap::write(&disk, first, credentials).await?;
@@ -77,8 +66,9 @@ impl Shard {
             if release < claimed.first_release && !has_started {
                 mark_for_release(&disk, first, release).await?;
             }
-            Ok(FormatOutcome {
-                formatted,
+            Ok(Formatted {
+                cluster_id: claimed.cluster_id,
+                directories,
                 is_member: claimed.has_cluster_format,
                 first_quorum: claimed.first_quorum,
                 has_started,
@@ -89,7 +79,6 @@ impl Shard {
 
     /// Returns whether Kafka formatted the first log directory, for this single node and cluster.
     /// Changes nothing. Other problems are left to formatting, which reports them.
-    #[doc(hidden)]
     pub async fn is_formatted_by_kafka(
         reactor: &Reactor,
         config: &BrokerConfig,

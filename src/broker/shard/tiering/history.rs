@@ -17,7 +17,7 @@ use super::{lookup, mark, read, seed};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::history::{History, HistoryOffset, RemoteBatches};
-use crate::shard::kernel::items::OffsetResult;
+use crate::shard::kernel::items::ListedOffset;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::seams::Outcome;
 
@@ -109,7 +109,7 @@ impl History for Tier {
         core: &'a Rc<Core>,
         replica: &'a Rc<Replica>,
         wanted: HistoryOffset,
-    ) -> Outcome<'a, OffsetResult> {
+    ) -> Outcome<'a, ListedOffset> {
         Box::pin(lookup::offset(core, replica, wanted))
     }
 

@@ -21,7 +21,7 @@ use super::state::Tiering;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::history::HistoryOffset;
-use crate::shard::kernel::items::OffsetResult;
+use crate::shard::kernel::items::ListedOffset;
 use crate::shard::kernel::replicas::replica::Replica;
 
 /// Lookups wait for the manifest only this early in a session, because later responses on their
@@ -43,7 +43,7 @@ pub(in crate::shard) async fn offset(
     core: &Rc<Core>,
     replica: &Rc<Replica>,
     wanted: HistoryOffset,
-) -> Result<OffsetResult, KafkaErrorCode> {
+) -> Result<ListedOffset, KafkaErrorCode> {
     let manifest = match wanted {
         HistoryOffset::Earliest if replica.local_start() == 0 => Arc::default(),
         _ => opened(core, replica).await?.1,
@@ -52,7 +52,7 @@ pub(in crate::shard) async fn offset(
     let start = manifest.readable_start(state.log_start_offset);
     let tiered_end = manifest.segments().last().map(|it| it.end_offset);
     let offset = match (wanted, tiered_end) {
-        (HistoryOffset::LatestTiered, None) => return Ok(OffsetResult::NONE),
+        (HistoryOffset::LatestTiered, None) => return Ok(ListedOffset::NONE),
         (HistoryOffset::LatestTiered, Some(end)) => end - 1,
         (HistoryOffset::EarliestPendingUpload, Some(end)) => end.max(state.log_start_offset),
         _ => start,
@@ -62,10 +62,10 @@ pub(in crate::shard) async fn offset(
     } else {
         &state.epochs
     };
-    Ok(OffsetResult {
+    Ok(ListedOffset {
         offset,
         leader_epoch: epochs.epoch_for_offset(offset).unwrap_or(NO_LEADER_EPOCH),
-        ..OffsetResult::NONE
+        ..ListedOffset::NONE
     })
 }
 

@@ -69,7 +69,6 @@ impl PropertyArgs {
 
     /// Uses the file in [`FILE_VARIABLE`] if no file is given. `bench` does not call this, because
     /// the file's `bootstrap.servers` would silently direct its load at that cluster.
-    #[doc(hidden)]
     pub fn with_default_file(mut self) -> PropertyArgs {
         let file = std::env::var_os(FILE_VARIABLE).filter(|file| !file.is_empty());
         if let Some(file) = file.filter(|_| self.command_config.is_empty()) {
@@ -79,13 +78,11 @@ impl PropertyArgs {
         self
     }
 
-    #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.command_config.is_empty() && self.command_property.is_empty()
     }
 
     /// Returns these arguments followed by `later`.
-    #[doc(hidden)]
     pub fn followed_by(&self, later: &PropertyArgs) -> PropertyArgs {
         let mut all = self.clone();
         all.command_config.extend_from_slice(&later.command_config);

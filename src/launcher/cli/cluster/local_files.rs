@@ -82,7 +82,6 @@ impl LocalOptions {
     }
 
     /// Sets up the directory if it is new. Returns the cluster ID and the nodes.
-    #[doc(hidden)]
     pub fn open(&self) -> Result<(String, Vec<NodeFiles>)> {
         self.check()?;
         let list = self.directory.join(NODE_IDS_FILE);

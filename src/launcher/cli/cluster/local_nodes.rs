@@ -30,12 +30,9 @@ const LOG_TAIL_SIZE: u64 = 1 << 20;
 ///
 /// The program must act as `ringlog` when it is run under [`LocalCluster::PROGRAM_NAME`].
 pub struct LocalCluster {
-    #[doc(hidden)]
     pub cluster_id: String,
-    #[doc(hidden)]
     pub nodes: Vec<LocalNode>,
     /// The client properties file of a secure cluster.
-    #[doc(hidden)]
     pub client_file: Option<PathBuf>,
 }
 

@@ -461,7 +461,6 @@ fn batches(bytes: &[u8]) -> impl Iterator<Item = (Offset, u32)> {
 ///
 /// # Panics
 /// If a record is lost or wrong, or tiered storage does not recover.
-#[doc(hidden)]
 pub fn run_store_operator_seed(seed: u64) {
     Operator::new(seed).run();
 }

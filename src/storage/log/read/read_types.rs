@@ -61,6 +61,8 @@ pub struct ReadEstimate {
 pub enum ReadSource {
     Memory,
     Disk,
+    /// The object store. A log does not read from it.
+    Remote,
 }
 
 /// Consecutive whole batches, byte for byte as on disk. The buffers may cross shards.

@@ -1,7 +1,7 @@
 //! One request for each case of the APIs for ACLs, SCRAM credentials and client quotas.
 
 use kafka_protocol::messages::*;
-use ringlog_broker::server::authorization::Resource;
+use ringlog_broker::server::Resource;
 
 use crate::security::acls;
 use crate::security::client_quotas::{self, PRODUCE};

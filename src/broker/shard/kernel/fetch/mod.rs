@@ -7,7 +7,6 @@ mod direct_reads;
 pub(in crate::shard) mod partition_reads;
 pub(in crate::shard) mod query;
 pub(in crate::shard) mod ranges;
-pub(in crate::shard) mod released;
 pub(in crate::shard) mod sessions;
 mod split_batches;
 pub(in crate::shard) mod state;

@@ -299,7 +299,7 @@ impl<'a> Fetch<'a> {
         let beyond_taken = size.saturating_sub(self.taken_left);
         self.held_left.update(|it| it.saturating_sub(beyond_taken));
         self.taken_left = self.taken_left.saturating_sub(size);
-        target.count(self.core, Source::Remote, size);
+        target.count(self.core, ReadSource::Remote, size);
         (target.traffic).add_out(size.saturating_sub(target.counted_size));
         PartitionRead {
             records: vec![batches.records],
@@ -498,9 +498,9 @@ impl Target {
     }
 
     /// Counts bytes that the response holds, except those of an earlier read of the same fetch.
-    fn count(&self, core: &Core, source: Source, size: usize) {
+    fn count(&self, core: &Core, source: ReadSource, size: usize) {
         let size = size.saturating_sub(self.counted_size);
-        core.metrics.count(source.counter(), size as u64);
+        core.metrics.count(counter(source), size as u64);
     }
 
     fn failed(self, error: KafkaErrorCode) -> PartitionRead {
@@ -512,13 +512,13 @@ impl Target {
 
     fn filled(self, core: &Core, records: Records) -> PartitionRead {
         let (source, held) = match &records {
-            Records::File(records, _) => (Source::Disk, std::slice::from_ref(&records.tail)),
-            Records::Batches(batches, _) => (batches.source.into(), &batches.pieces[..]),
+            Records::File(records, _) => (ReadSource::Disk, std::slice::from_ref(&records.tail)),
+            Records::Batches(batches, _) => (batches.source, &batches.pieces[..]),
         };
         self.count(core, source, held.iter().map(Bytes::len).sum());
         let mut read = self.bounds;
         read.generation = self.generation;
-        read.is_from_disk = source == Source::Disk;
+        read.is_from_disk = source == ReadSource::Disk;
         match records {
             Records::File(records, generation) => {
                 read.is_cut_short = records.next_offset < self.end_bound;
@@ -543,7 +543,11 @@ impl Target {
                     end_offset: batches.next_offset,
                     size: rest.size,
                     // A direct read is deferred only for a large batch.
-                    preferred_size: if source == Source::Disk { rest.size } else { 0 },
+                    preferred_size: if source == ReadSource::Disk {
+                        rest.size
+                    } else {
+                        0
+                    },
                     generation: Some(generation),
                 });
                 read.rest = rest.map(Box::new);
@@ -566,35 +570,16 @@ impl Target {
     }
 }
 
-/// Where batches were read. The private successor of [`ReadSource`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::shard) enum Source {
-    Memory,
-    Disk,
-    Remote,
-}
-
-impl From<ReadSource> for Source {
-    fn from(source: ReadSource) -> Source {
-        match source {
-            ReadSource::Memory => Source::Memory,
-            ReadSource::Disk => Source::Disk,
-        }
-    }
-}
-
-impl Source {
-    fn counter(self) -> ShardCounter {
-        match self {
-            Source::Memory => ShardCounter::FetchedBytesMemory,
-            Source::Disk => ShardCounter::FetchedBytesDirect,
-            Source::Remote => ShardCounter::FetchedBytesRemote,
-        }
+fn counter(source: ReadSource) -> ShardCounter {
+    match source {
+        ReadSource::Memory => ShardCounter::FetchedBytesMemory,
+        ReadSource::Disk => ShardCounter::FetchedBytesDirect,
+        ReadSource::Remote => ShardCounter::FetchedBytesRemote,
     }
 }
 
 /// Counts bytes that are sent from memory by the path that read them.
-pub(in crate::shard) fn count_bytes(core: &Core, source: Source, pieces: &[Bytes]) {
+pub(in crate::shard) fn count_bytes(core: &Core, source: ReadSource, pieces: &[Bytes]) {
     let size: usize = pieces.iter().map(Bytes::len).sum();
-    core.metrics.count(source.counter(), size as u64);
+    core.metrics.count(counter(source), size as u64);
 }

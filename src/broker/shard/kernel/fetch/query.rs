@@ -1,6 +1,4 @@
 //! The queries that a fetch sends to the shard that owns its partitions, and their results.
-//!
-//! The public fetch types in `message` cannot gain fields. `released` converts them to these.
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_storage::log::{DirectMode, ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 
-use super::partition_reads::{Source, count_bytes};
+use super::partition_reads::count_bytes;
 use super::query::{DeferredRange, RangeChunk, RangeQuery};
 use super::split_batches::{self, BatchKey};
 use crate::shard::kernel::calls::ReplyTo;
@@ -25,7 +25,7 @@ impl Shard {
     /// Reads the beginning of each range from its owner, in order. Only a range that skips whole
     /// batches can return no bytes. An error means that the batches of the range's generation can
     /// no longer be read. The future yields `None` if the broker stops.
-    pub(crate) fn query_ranges(
+    pub(crate) fn read_ranges(
         &self,
         queries: Vec<RangeQuery>,
     ) -> impl Future<Output = Option<Vec<Result<RangeChunk, KafkaErrorCode>>>> + use<> {
@@ -84,13 +84,13 @@ async fn read(core: &Rc<Core>, query: RangeQuery) -> Result<RangeChunk, KafkaErr
             size: batches.records.len(),
             pieces: vec![batches.records],
             rest: None,
-            source: ReadSource::Disk,
+            source: ReadSource::Remote,
             next_offset: batches.next_offset,
         };
-        return taken(core, Source::Remote, batches, &range, size_max);
+        return taken(core, batches, &range, size_max);
     }
     if is_unchanged && let Ok(ReadOutcome::Batches(batches)) = log.read(request) {
-        return taken(core, Source::Memory, batches, &range, size_max);
+        return taken(core, batches, &range, size_max);
     }
     let key = BatchKey::first_of(&range);
     // The permit is held until the batches are trimmed to size.
@@ -108,17 +108,17 @@ async fn read(core: &Rc<Core>, query: RangeQuery) -> Result<RangeChunk, KafkaErr
     if let Some(key) = key.filter(|_| batches.size > request.size_max) {
         split_batches::keep(core, key, &batches);
     }
-    taken(core, batches.source.into(), batches, &range, size_max)
+    taken(core, batches, &range, size_max)
 }
 
 /// Returns the next chunk of `range` from batches that were read from its beginning.
 fn taken(
     core: &Core,
-    source: Source,
     batches: ReadBatches,
     range: &DeferredRange,
     size_max: usize,
 ) -> Result<RangeChunk, KafkaErrorCode> {
+    let source = batches.source;
     // Within one generation, the measured batches are either unchanged or deleted.
     let size = batches.size.saturating_sub(range.skipped_size);
     if batches.size == 0 || size > range.size {
@@ -157,7 +157,7 @@ fn cut(batches: ReadBatches, range: &DeferredRange, size_max: usize) -> RangeChu
             size,
             // The owner may have to read the whole batch for each chunk.
             preferred_size: match batches.source {
-                ReadSource::Disk => available - taken,
+                ReadSource::Disk | ReadSource::Remote => available - taken,
                 ReadSource::Memory => 0,
             },
             ..*range

@@ -56,7 +56,7 @@ impl Shard {
     }
 
     /// Closes a session for lack of memory.
-    pub(crate) fn evict_session(&self, is_follower: bool, id: i32) {
+    pub(crate) fn evict_fetch_session(&self, is_follower: bool, id: i32) {
         self.core
             .fetches
             .sessions(is_follower)

@@ -101,7 +101,7 @@ impl Shard {
     }
 
     /// `None` when the broker stops.
-    pub(crate) async fn submit_create_topics(
+    pub(crate) async fn create_topics(
         &self,
         request: CreateTopics,
     ) -> Option<Result<Vec<TopicCreation>, KafkaErrorCode>> {
@@ -113,7 +113,7 @@ impl Shard {
     }
 
     /// `None` when the broker stops.
-    pub(crate) async fn submit_alter_configs(
+    pub(crate) async fn alter_configs(
         &self,
         request: AlterConfigs,
     ) -> Option<Result<Vec<ConfigAlteration>, KafkaErrorCode>> {
@@ -127,7 +127,7 @@ impl Shard {
     }
 
     /// `None` when the broker stops.
-    pub(crate) async fn submit_delete_topics(
+    pub(crate) async fn delete_topics(
         &self,
         request: DeleteTopics,
     ) -> Option<Result<Vec<TopicDeletion>, KafkaErrorCode>> {
@@ -141,7 +141,7 @@ impl Shard {
     }
 
     /// `None` when the broker stops.
-    pub(crate) async fn submit_create_partitions(
+    pub(crate) async fn create_partitions(
         &self,
         request: CreatePartitions,
     ) -> Option<Result<Vec<PartitionCreation>, KafkaErrorCode>> {

@@ -21,7 +21,6 @@ use ringlog_storage::log::{LogConfig, LogError};
 use super::log_work::{self, Removal, briefly};
 use super::opening::all_opened;
 use super::partition_file::is_of_another;
-use super::state::ResolvedTopic;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::replicas::produce::retire;
@@ -320,8 +319,8 @@ impl Core {
             self.cleaner.configure_topic(topic.topic_id, compaction);
             let is_compacted = config.cleanup_policy.compact && !is_internal_topic(&topic.name);
             let mut configs = self.metadata.topic_configs.borrow_mut();
-            let before = configs.insert(topic.topic_id, ResolvedTopic::new(config));
-            if is_compacted && before.is_none_or(|before| !before.settings.cleanup_policy.compact) {
+            let before = configs.insert(topic.topic_id, Arc::new(config));
+            if is_compacted && before.is_none_or(|before| !before.cleanup_policy.compact) {
                 newly_compacted.push(&*topic.name);
             }
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ringlog_base::types::{DirectoryId, LeaderEpoch, NodeId, TopicId, TopicIdPartition};
 use ringlog_machines::metadata::MetadataImage;
 use ringlog_runtime::io::Semaphore;
-use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig, TopicSettings};
+use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig, TopicSettings};
 
 use super::opening::Opening;
 use super::producer_ids::ProducerIds;
@@ -23,7 +23,7 @@ pub(in crate::shard) struct MetadataState {
     /// The broker's settings, with the image's overrides.
     pub(super) dynamic: RefCell<Arc<DynamicBrokerConfig>>,
     /// The resolved settings of the topics in the image.
-    pub(super) topic_configs: RefCell<BTreeMap<TopicId, ResolvedTopic>>,
+    pub(super) topic_configs: RefCell<BTreeMap<TopicId, Arc<TopicSettings>>>,
     /// Partitions that were not found at startup, and must not be created again.
     pub(super) missing: RefCell<Arc<BTreeSet<TopicIdPartition>>>,
     pub(super) opening: Opening,
@@ -38,22 +38,6 @@ pub(in crate::shard) struct MetadataState {
     /// Held while the list of created replicas is written.
     pub(super) listing: Semaphore,
     pub(super) producer_ids: ProducerIds,
-}
-
-/// A shard's copy of one topic's settings.
-pub(super) struct ResolvedTopic {
-    pub(super) settings: Arc<TopicSettings>,
-    /// The public subset, converted once so that a [`TopicView`] needs no allocation.
-    config: Arc<TopicConfig>,
-}
-
-impl ResolvedTopic {
-    pub(super) fn new(settings: TopicSettings) -> ResolvedTopic {
-        ResolvedTopic {
-            config: Arc::new(TopicConfig::of(&settings)),
-            settings: Arc::new(settings),
-        }
-    }
 }
 
 impl MetadataState {
@@ -100,8 +84,7 @@ impl Core {
     }
 
     pub(in crate::shard) fn topic_config(&self, topic_id: TopicId) -> Option<Arc<TopicSettings>> {
-        let topics = self.metadata.topic_configs.borrow();
-        Some(Arc::clone(&topics.get(&topic_id)?.settings))
+        self.metadata.topic_configs.borrow().get(&topic_id).cloned()
     }
 
     pub(in crate::shard) fn set_missing(&self, missing: Arc<BTreeSet<TopicIdPartition>>) {
@@ -114,7 +97,7 @@ impl Core {
 pub struct TopicView {
     pub topic_id: TopicId,
     pub partition_count: i32,
-    pub config: Arc<TopicConfig>,
+    pub config: Arc<TopicSettings>,
 }
 
 impl TopicView {
@@ -141,19 +124,11 @@ impl Shard {
             true => image.topic(topic_id).or_else(|| image.topics().next())?,
         };
         let topic_id = topic.topic_id;
-        let resolved = self.core.metadata.topic_configs.borrow();
         Some(TopicView {
             topic_id,
             partition_count: i32::try_from(topic.partitions.len()).ok()?,
-            config: Arc::clone(&resolved.get(&topic_id)?.config),
+            config: self.core.topic_config(topic_id)?,
         })
-    }
-
-    /// Returns a topic's `max.decompressed.message.bytes`.
-    pub(crate) fn decompressed_record_size_max(&self, topic_id: TopicId) -> usize {
-        let topics = self.core.metadata.topic_configs.borrow();
-        let settings = topics.get(&topic_id).map(|topic| &topic.settings);
-        settings.map_or(usize::MAX, |it| it.max_decompressed_message_bytes as usize)
     }
 
     pub fn topic_by_name(&self, name: &str) -> Option<TopicView> {

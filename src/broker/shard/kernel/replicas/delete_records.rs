@@ -22,7 +22,7 @@ const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 impl Shard {
     /// Deletes the records before an offset of each partition. Yields the durable log start offsets
     /// in order, or `None` if the broker stops. In-sync followers have `timeout` to delete too.
-    pub(crate) fn delete_records_within(
+    pub(crate) fn delete_records(
         &self,
         items: Vec<DeleteRecordsItem>,
         timeout: Duration,

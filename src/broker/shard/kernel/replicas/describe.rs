@@ -82,7 +82,7 @@ impl Shard {
     }
 
     /// Yields the producers of each partition, in order, or `None` if the broker stops.
-    pub(crate) fn query_producers(
+    pub(crate) fn describe_producers(
         &self,
         partitions: Vec<TopicIdPartition>,
     ) -> impl Future<Output = Option<Vec<Result<Vec<ProducerEntry>, KafkaErrorCode>>>> + use<> {

@@ -15,7 +15,7 @@ pub type EpochEnd = Option<(LeaderEpoch, Offset)>;
 
 impl Shard {
     /// Yields one result per item, in order, or `None` if the broker stops.
-    pub(crate) fn query_epoch_ends(
+    pub(crate) fn epoch_ends(
         &self,
         items: Vec<EpochEndItem>,
     ) -> impl Future<Output = Option<Vec<Result<EpochEnd, KafkaErrorCode>>>> + use<> {

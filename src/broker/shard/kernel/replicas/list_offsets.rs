@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::rc::Rc;
-use std::time::Duration;
 
 use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp};
 use ringlog_machines::partition::{OffsetPlan, OffsetSpec};
@@ -13,80 +12,56 @@ use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::kernel::history::HistoryOffset;
-use crate::shard::kernel::items::{ListOffsetsItem, OffsetResult};
-
-/// A lookup of one partition. The public [`OffsetSpec`] cannot gain a variant for KIP-1023.
-#[derive(Clone, Debug)]
-pub(crate) struct OffsetQuery {
-    pub(crate) item: ListOffsetsItem,
-    /// In place of the latest tiered offset, it asks for the first one that awaits its upload.
-    pub(crate) is_pending_upload: bool,
-    /// The client's limit for a search in the object store.
-    pub(crate) timeout: Option<Duration>,
-}
+use crate::shard::kernel::items::{ListOffsetsItem, ListedOffset};
 
 impl Shard {
     /// Yields one result per item, in order, or `None` if the broker stops.
-    pub(crate) fn look_up_offsets(
+    pub(crate) fn list_offsets(
         &self,
         items: Vec<ListOffsetsItem>,
-    ) -> impl Future<Output = Option<Vec<OffsetResult>>> + use<> {
-        let query = |item| OffsetQuery {
-            item,
-            is_pending_upload: false,
-            timeout: None,
-        };
-        self.query_offsets(items.into_iter().map(query).collect())
-    }
-
-    /// Like [`Shard::look_up_offsets`].
-    pub(crate) fn query_offsets(
-        &self,
-        queries: Vec<OffsetQuery>,
-    ) -> impl Future<Output = Option<Vec<OffsetResult>>> + use<> {
-        self.core
-            .ask_owners(queries, |query| query.item.partition, start)
+    ) -> impl Future<Output = Option<Vec<ListedOffset>>> + use<> {
+        self.core.ask_owners(items, |item| item.partition, start)
     }
 }
 
 pub(in crate::shard) fn start(
     core: &Rc<Core>,
-    to: ReplyTo<Vec<OffsetResult>>,
-    queries: Vec<OffsetQuery>,
+    to: ReplyTo<Vec<ListedOffset>>,
+    items: Vec<ListOffsetsItem>,
 ) {
-    let partitions = queries.iter().map(|it| it.item.partition);
+    let partitions = items.iter().map(|it| it.partition);
     let delay = core.move_delays().begin_request(partitions);
     let listing = Rc::clone(core);
     let list = async move {
         let _delay = delay;
         // Partitions wait for their histories together, so that a request has one timeout.
-        let has_history = |query: &OffsetQuery| {
-            (listing.replica(&query.item.partition)).is_some_and(|it| it.has_history())
+        let has_history = |item: &ListOffsetsItem| {
+            (listing.replica(&item.partition)).is_some_and(|it| it.has_history())
         };
-        let spawn = |query: &OffsetQuery| {
-            let (core, query) = (Rc::clone(&listing), query.clone());
-            (listing.reactor).spawn(async move { list_one(&core, &query).await })
+        let spawn = |item: &ListOffsetsItem| {
+            let (core, item) = (Rc::clone(&listing), item.clone());
+            (listing.reactor).spawn(async move { list_one(&core, &item).await })
         };
-        let tasks: Vec<_> = (queries.iter())
-            .map(|query| has_history(query).then(|| spawn(query)))
+        let tasks: Vec<_> = (items.iter())
+            .map(|item| has_history(item).then(|| spawn(item)))
             .collect();
-        let mut listed = Vec::with_capacity(queries.len());
-        for (query, task) in queries.iter().zip(tasks) {
+        let mut listed = Vec::with_capacity(items.len());
+        for (item, task) in items.iter().zip(tasks) {
             let one = match task {
                 Some(task) => task.await,
-                None => list_one(&listing, query).await,
+                None => list_one(&listing, item).await,
             };
-            listed.push(one.unwrap_or_else(OffsetResult::failed));
+            listed.push(one.unwrap_or_else(ListedOffset::failed));
         }
         listing.answer(to, listed);
     };
     core.reactor.spawn(list).detach();
 }
 
-impl OffsetQuery {
+impl ListOffsetsItem {
     /// Returns what a partition looks up in its history, if it has one.
     fn in_history(&self) -> Option<HistoryOffset> {
-        match self.item.spec {
+        match self.spec {
             _ if self.is_pending_upload => Some(HistoryOffset::EarliestPendingUpload),
             OffsetSpec::LatestTiered => Some(HistoryOffset::LatestTiered),
             OffsetSpec::Earliest => Some(HistoryOffset::Earliest),
@@ -95,8 +70,7 @@ impl OffsetQuery {
     }
 }
 
-async fn list_one(core: &Rc<Core>, query: &OffsetQuery) -> Result<OffsetResult, KafkaErrorCode> {
-    let item = &query.item;
+async fn list_one(core: &Rc<Core>, item: &ListOffsetsItem) -> Result<ListedOffset, KafkaErrorCode> {
     let replica = core.serving(&item.partition)?;
     let log = replica.log();
     let answer = {
@@ -104,7 +78,7 @@ async fn list_one(core: &Rc<Core>, query: &OffsetQuery) -> Result<OffsetResult, 
         leader.check_leadership(item.current_leader_epoch)?;
         leader.plan_list_offset(item.spec, item.isolation, &log.state())?
     };
-    if let Some(wanted) = query.in_history().filter(|_| replica.has_history()) {
+    if let Some(wanted) = item.in_history().filter(|_| replica.has_history()) {
         return replica.history().offset(core, &replica, wanted).await;
     }
     let (search, end, not_found) = match answer {
@@ -113,10 +87,10 @@ async fn list_one(core: &Rc<Core>, query: &OffsetQuery) -> Result<OffsetResult, 
             leader_epoch,
         } => {
             let is_old = core.breaks_one_in(BrokenPromise::TellsOldEnds, 2);
-            return Ok(OffsetResult {
+            return Ok(ListedOffset {
                 offset: offset - i64::from(is_old && offset > 0),
                 leader_epoch,
-                ..OffsetResult::NONE
+                ..ListedOffset::NONE
             });
         }
         OffsetPlan::SearchTimestamp {
@@ -135,18 +109,18 @@ async fn list_one(core: &Rc<Core>, query: &OffsetQuery) -> Result<OffsetResult, 
     if replica.has_history() {
         found = replica
             .history()
-            .search(core, &replica, search, found, query.timeout)
+            .search(core, &replica, search, found, item.timeout)
             .await?;
     }
     match found.filter(|found| found.offset < end) {
-        Some(found) => Ok(OffsetResult {
+        Some(found) => Ok(ListedOffset {
             timestamp: found.timestamp,
             offset: found.offset,
             leader_epoch: found.leader_epoch,
-            ..OffsetResult::NONE
+            ..ListedOffset::NONE
         }),
         None if not_found.is_error() => Err(not_found),
-        None => Ok(OffsetResult::NONE),
+        None => Ok(ListedOffset::NONE),
     }
 }
 

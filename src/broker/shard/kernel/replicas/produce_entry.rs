@@ -11,7 +11,6 @@ use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 
 use super::append::BatchRef;
 use super::replica::ProduceResult;
-use crate::shard::kernel::items::ProduceItem;
 
 /// The partitions of a request, in its order.
 pub(crate) struct ProduceEntries {
@@ -22,16 +21,17 @@ pub(crate) struct ProduceEntries {
 }
 
 impl ProduceEntries {
-    pub(in crate::shard) fn of_items(items: Vec<ProduceItem>, frame_size: usize) -> Self {
-        let entries = items.into_iter().map(|ProduceItem { partition, batch }| {
-            let (header, location) = (*batch.header(), BatchLocation::Slice(batch.bytes().clone()));
-            ProduceEntry::new(
-                partition,
-                EntryState::Valid(ProduceBatch { header, location }),
-            )
-        });
+    pub(in crate::shard) fn of_batch(
+        partition: TopicIdPartition,
+        batch: &ValidatedBatch,
+        frame_size: usize,
+    ) -> ProduceEntries {
+        let batch = ProduceBatch {
+            header: *batch.header(),
+            location: BatchLocation::Slice(batch.bytes().clone()),
+        };
         ProduceEntries {
-            entries: entries.collect(),
+            entries: vec![ProduceEntry::new(partition, EntryState::Valid(batch))],
             frame: Bytes::new(),
             frame_size,
         }

@@ -2,7 +2,7 @@
 
 use ringlog_base::batch::{Codec, Compression, DECOMPRESSED_SIZE_MAX, ProduceLimits};
 use ringlog_base::types::Timestamp;
-use ringlog_settings::config::{StoredCompression, TopicConfig};
+use ringlog_settings::config::{StoredCompression, TopicSettings};
 
 use crate::shard::kernel::metadata::state::TopicView;
 
@@ -28,9 +28,14 @@ impl TopicView {
             now,
         }
     }
+
+    /// Returns `max.decompressed.message.bytes`.
+    pub(crate) fn decompressed_record_size_max(&self) -> usize {
+        self.config.max_decompressed_message_bytes as usize
+    }
 }
 
-fn compression(config: &TopicConfig) -> Option<Compression> {
+fn compression(config: &TopicSettings) -> Option<Compression> {
     let (codec, level) = match config.compression {
         StoredCompression::Producer => return None,
         StoredCompression::Uncompressed => (Codec::None, None),
