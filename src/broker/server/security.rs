@@ -106,7 +106,7 @@ impl<'a> SecurityLoader<'a> {
             listeners,
             stores: self.stores.clone(),
             authorizer: authorizer.map(Arc::new),
-            audit: Audit::open(self.config).map_err(ShardError::Directory)?,
+            audit: Audit::open(self.config).map_err(ShardError::AuditLog)?,
             quotas: Arc::new(QuotaBuckets::new(self.config)),
         })
     }

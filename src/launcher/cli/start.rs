@@ -12,7 +12,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use nix::libc::c_int;
 use ringlog_broker::server::{Broker, BrokerInfo, StartError};
-use ringlog_broker::shard::StartupProgress;
+use ringlog_broker::shard::{ShardError, StartupProgress};
 use ringlog_runtime::io::StopSignal;
 use ringlog_settings::config::{BrokerConfig, Inputs, decode_properties};
 use ringlog_settings::security::machine;
@@ -146,7 +146,7 @@ pub fn run_and_announce(args: &ConfigArgs, announce: &dyn Fn()) -> Result<()> {
     let progress = StartupProgress::default();
     let service = ServiceReports::start(&progress, &stop)?;
     let broker = match Broker::start_observed(config.clone(), stop, progress) {
-        Err(StartError::Shard(error)) if error.is_interrupted() => {
+        Err(StartError::Shard(error @ ShardError::Interrupted)) => {
             logging::info!("{error}");
             return Ok(());
         }

@@ -53,10 +53,10 @@ fn check_registration(core: &Core, image: &MetadataImage) -> Result<(), ShardErr
     match image.broker(node_id) {
         _ if !core.cluster_config().is_broker => Ok(()),
         Some(broker) if broker.broker_epoch == core.broker_epoch() => Ok(()),
-        Some(_) => Err(ShardError::cluster(format!(
+        Some(_) => Err(ShardError::Cluster(format!(
             "another process has registered as broker {node_id}; give each node its own node.id"
         ))),
-        None => Err(ShardError::cluster(format!(
+        None => Err(ShardError::Cluster(format!(
             "broker {node_id} was unregistered; start it again to rejoin the cluster"
         ))),
     }

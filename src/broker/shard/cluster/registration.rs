@@ -266,7 +266,7 @@ async fn submit(starting: &Starting<'_>, registration: Registration) -> Result<i
         };
         let since = rejected.filter(is_unbroken).map_or(now, |it| it.2);
         if now.since(since) > config.session_timeout * 3 / 2 {
-            return Err(ShardError::cluster(format!(
+            return Err(ShardError::Cluster(format!(
                 "cannot register as broker {}: {message}",
                 registration.broker.node_id
             )));

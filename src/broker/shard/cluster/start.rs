@@ -63,7 +63,7 @@ impl Starting<'_> {
         let reactor = self.core.reactor();
         let stopped = async {
             reactor.stopped(self.stop).await;
-            ShardError::interrupted()
+            ShardError::Interrupted
         };
         let reports = async {
             reactor.sleep(FIRST_REPORT).await;

@@ -5,6 +5,7 @@ use std::path::Path;
 /// A fatal error, whose message states the problem and the remedy. It is `Send` because shard 0
 /// reports the errors of all shards.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ShardError {
     #[error(
         "cannot resolve {host} in max.connections.per.ip.overrides: {reason}; correct the host \
@@ -36,27 +37,22 @@ pub enum ShardError {
     /// A write or flush failed while the broker ran.
     #[error("{0}")]
     Storage(String),
+    /// The audit log cannot be opened.
+    #[error("{0}")]
+    AuditLog(String),
+    /// The node cannot join or stay in its cluster.
+    #[error("{0}")]
+    Cluster(String),
+    /// Startup ended only because a shutdown was requested.
+    #[error("the node was stopped while it waited for its cluster")]
+    Interrupted,
     #[error("a shard stopped before it responded")]
     Stopped,
 }
 
-const INTERRUPTED: &str = "the node was stopped while it waited for its cluster";
-
 impl ShardError {
-    /// The node cannot join or stay in its cluster. This enum is public and cannot grow, so it uses
-    /// the variant that shows its text unchanged.
     pub(in crate::shard) fn cluster(reason: impl std::fmt::Display) -> ShardError {
-        ShardError::Directory(reason.to_string())
-    }
-
-    pub(in crate::shard) fn interrupted() -> ShardError {
-        ShardError::cluster(INTERRUPTED.to_owned())
-    }
-
-    /// Returns whether startup ended only because a shutdown was requested.
-    #[doc(hidden)]
-    pub fn is_interrupted(&self) -> bool {
-        *self == ShardError::interrupted()
+        ShardError::Cluster(reason.to_string())
     }
 
     pub(in crate::shard) fn directory(path: &Path, what: impl std::fmt::Display) -> ShardError {

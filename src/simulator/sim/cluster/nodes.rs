@@ -288,7 +288,11 @@ impl Cluster {
         };
         self.log(format_args!("node {id} exited"));
         self.shared.metadata().node_ended(id);
-        if let Some(error) = process.error.take().filter(|it| !it.is_interrupted()) {
+        if let Some(error) = process
+            .error
+            .take()
+            .filter(|it| *it != ShardError::Interrupted)
+        {
             if !self.nodes[&id].may_fail {
                 self.shared.fail(format!("node {id} failed: {error}"));
             }
