@@ -507,7 +507,7 @@ impl Log {
     pub fn set_config(&self, config: LogConfig) {
         let is_new = *self.inner.config.borrow() != config;
         if is_new {
-            self.inner.schedule(|it| it.set_promise(promise(&config)));
+            self.inner.schedule(|it| it.set_guarantee(promise(&config)));
             self.inner.config.replace(config);
             self.inner.directory.want_checkpoint(&self.inner);
         }

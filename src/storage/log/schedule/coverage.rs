@@ -39,7 +39,8 @@ impl Coverage {
             self.waiting.insert(index, run);
             return false;
         }
-        let (before, mut next) = (self.prefix, Some(run));
+        let before = self.prefix;
+        let mut next = Some(run);
         while let Some(run) = next {
             if run.to.bytes > self.prefix.bytes {
                 assert!(run.to.end >= self.prefix.end, "offsets grow with the bytes");

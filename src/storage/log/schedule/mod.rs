@@ -8,6 +8,9 @@
 //! | `write_state`, `coverage` | How far one log's bytes have come |
 //! | `round` | The round that all shards of a disk share |
 //! | `sizes` | What the decisions know of the disk |
+//!
+//! Each tuning constant states its source. A *row* is a load of `bench/disks` that depends on the
+//! constant. A *choice* is a value for which no comparison with other values is on record.
 
 mod coverage;
 mod round;
@@ -19,7 +22,7 @@ mod write_state;
 
 pub(super) use coverage::{Mark, Run};
 pub(super) use round::SharedRound;
-pub(super) use scheduler::{Order, Scheduler, Settings, Slot};
+pub(super) use scheduler::{Alarm, NextWrite, Order, Scheduler, Settings, Slot};
 pub(super) use sizes::DiskSizes;
 pub use sizes::{FixedRoute, StatedLimits};
 pub(super) use write_state::{Ends, Safety, Site, Totals, WriteState};

@@ -11,19 +11,25 @@ use std::time::Duration;
 use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::SharedNotify;
 
-/// After this time, a round holds nothing back. A stalled shard then misses the next ones.
+/// After this time, a round holds nothing back, and a stalled shard misses the next ones. A choice:
+/// it should exceed a round of a busy disk, and it bounds how long one shard delays the others.
 pub(super) const ROUND_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A pause lasts at most this fraction of its round, or as long as one more round would idle.
+/// A pause lasts at most this fraction of its round, or as long as one more round would idle. The
+/// producer of the row `keyed` needs about a third of a round to send again, and a pause that ends
+/// just before then splits its requests.
 const PAUSE_DIVISOR: u32 = 2;
 
 /// Prompt producers earn this many pauses, so that one late return does not split their requests.
+/// A choice: more leaves the disk idle more often for producers that are no longer prompt.
 const PAUSE_COUNT: u8 = 3;
 
-/// The producers count as back when all but this fraction of their bytes are in flight again.
+/// The producers count as back when all but this fraction of their bytes are in flight again. A
+/// choice: a smaller fraction waits out more pauses, and a larger one splits more requests.
 const MISSING_DIVISOR: u64 = 16;
 
 /// The rest may be on its way to other shards, so the pause lasts this fraction of the round more.
+/// The row `keyed` with eight shards needs that. The fraction is a choice, and is lost disk time.
 const LATE_DIVISOR: u32 = 64;
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -61,9 +67,10 @@ pub(in crate::log) struct SharedRound {
     expected: AtomicU64,
     /// The [`Monotonic`] deadline of the running round or pause, or 0.
     deadline: AtomicU64,
-    /// The nanoseconds of the fastest write since the latest round began, and their value when a
-    /// round last began or was written, or 0. A round's first write finds the disk idle.
+    /// The nanoseconds of the fastest write since the latest round began, or 0. A round's first
+    /// write finds the disk idle.
     shortest: AtomicU64,
+    /// Their value when a round last began or was written, unless a write has been faster since.
     latency: AtomicU64,
     /// Rises whenever a wait may have ended.
     version: AtomicU64,
@@ -101,7 +108,7 @@ impl SharedRound {
         Duration::from_nanos(self.latency.load(Relaxed))
     }
 
-    fn take_latency(&self, shortest: u64) {
+    fn set_latency(&self, shortest: u64) {
         if shortest > 0 {
             self.latency.store(shortest, Relaxed);
         }
@@ -118,11 +125,13 @@ impl SharedRound {
     /// Replaces a scheduler's part of the bytes in flight.
     pub(super) fn publish(&self, before: u64, after: u64, now: Monotonic) {
         let change = after.wrapping_sub(before);
-        let total = (self.in_flight.fetch_add(change, Relaxed)).wrapping_add(change);
+        let previous_total = self.in_flight.fetch_add(change, Relaxed);
+        let total = previous_total.wrapping_add(change);
         if total > self.peak.load(Relaxed) {
             self.peak.fetch_max(total, Relaxed);
         }
-        if !(1..=total).contains(&self.expected.load(Relaxed)) {
+        let expected = self.expected.load(Relaxed);
+        if expected == 0 || total < expected {
             return;
         }
         let mut round = self.locked();
@@ -132,7 +141,8 @@ impl SharedRound {
         }
         if let Phase::Ended = round.phase {
             let late_until = now + now.since(round.began_at) / LATE_DIVISOR;
-            let deadline = u64::from(total < self.peak.load(Relaxed)) * late_until.0;
+            let are_all_back = total >= self.peak.load(Relaxed);
+            let deadline = if are_all_back { 0 } else { late_until.0 };
             self.deadline.fetch_min(deadline, Relaxed);
             self.announce(round);
         }
@@ -142,32 +152,40 @@ impl SharedRound {
     /// writes start during the syncs of the previous round. Returns the round's number.
     pub(super) fn join(&self, now: Monotonic, last: u64, is_large: bool) -> Option<u64> {
         let round = &mut *self.locked();
-        match &mut round.phase {
-            _ if now >= self.deadline() => {}
-            Phase::Running { writing, unsettled } if last != round.number => {
-                (*writing, *unsettled) = (*writing + 1, *unsettled + 1);
-                return Some(round.number);
+        if now < self.deadline() {
+            match &mut round.phase {
+                Phase::Running { writing, unsettled } if last != round.number => {
+                    *writing += 1;
+                    *unsettled += 1;
+                    return Some(round.number);
+                }
+                Phase::Running { writing: 0, .. } | Phase::Ended if is_large => {}
+                Phase::Running { .. } | Phase::Ended => return None,
             }
-            Phase::Running { writing: 0, .. } | Phase::Ended if is_large => {}
-            Phase::Running { .. } | Phase::Ended => return None,
         }
-        let (writing, unsettled) = (1, 1);
-        round.phase = Phase::Running { writing, unsettled };
-        (round.number, round.began_at) = (round.number + 1, now);
+        round.phase = Phase::Running {
+            writing: 1,
+            unsettled: 1,
+        };
+        round.number += 1;
+        round.began_at = now;
         round.has_segment_writes = false;
-        self.take_latency(self.shortest.swap(0, Relaxed));
+        let shortest = self.shortest.swap(0, Relaxed);
+        self.set_latency(shortest);
         self.peak.store(self.in_flight(), Relaxed);
         self.deadline.store((now + ROUND_TIME_MAX).0, Relaxed);
         Some(round.number)
     }
 
-    /// Notes that a scheduler has written its part of round `number`.
+    /// Records that a scheduler has written its part of round `number`.
     pub(super) fn written(&self, number: u64, has_segment_writes: bool) {
-        self.take_latency(self.shortest.load(Relaxed));
+        self.set_latency(self.shortest.load(Relaxed));
         let mut round = self.locked();
-        let is_current = round.number == number;
-        round.has_segment_writes |= is_current && has_segment_writes;
-        let (true, Phase::Running { writing, .. }) = (is_current, &mut round.phase) else {
+        if round.number != number {
+            return;
+        }
+        round.has_segment_writes |= has_segment_writes;
+        let Phase::Running { writing, .. } = &mut round.phase else {
             return;
         };
         *writing -= 1;
@@ -182,12 +200,14 @@ impl SharedRound {
         round.number != number || !matches!(round.phase, Phase::Running { writing: 1.., .. })
     }
 
-    /// Notes that a scheduler's part of round `number` is acknowledged. The last one ends the
+    /// Records that a scheduler's part of round `number` is acknowledged. The last one ends the
     /// round, with a pause if the producers came back promptly after a recent one.
     pub(super) fn settled(&self, number: u64, now: Monotonic, idle_time: Duration) {
         let mut round = self.locked();
-        let is_current = round.number == number;
-        let (true, Phase::Running { unsettled, .. }) = (is_current, &mut round.phase) else {
+        if round.number != number {
+            return;
+        }
+        let Phase::Running { unsettled, .. } = &mut round.phase else {
             return;
         };
         *unsettled -= 1;
@@ -196,10 +216,11 @@ impl SharedRound {
         }
         let peak = self.peak.load(Relaxed);
         let expected = peak - peak / MISSING_DIVISOR;
-        let expected = u64::from(expected > self.in_flight()) * expected;
-        self.expected.store(expected, Relaxed);
+        let are_missing = expected > self.in_flight();
+        self.expected
+            .store(if are_missing { expected } else { 0 }, Relaxed);
         round.prompt_until = now + (now.since(round.began_at) / PAUSE_DIVISOR).max(idle_time);
-        let pauses = round.has_segment_writes && round.pauses_left > 0 && expected > 0;
+        let pauses = round.has_segment_writes && round.pauses_left > 0 && are_missing;
         round.pauses_left = round.pauses_left.saturating_sub(1);
         round.phase = Phase::Ended;
         let deadline = if pauses { round.prompt_until.0 } else { 0 };

@@ -4,22 +4,30 @@ use std::time::Duration;
 
 use ringlog_runtime::io::OPERATION_SIZE_MAX;
 
-/// Fewer new bytes take the journal, because a segment write is padded to whole units.
+/// Fewer new bytes take the journal, because a segment write is padded to whole units of 4 KiB.
+/// A choice: less wastes bandwidth on padding, and more writes more bytes twice.
 pub(super) const SMALL_SIZE_MAX: u64 = 12 << 10;
 
-/// Padding takes at most 4 % of a write of this size.
+/// Padding of one unit takes about 4 % of a write of this size. That share is a choice.
 pub(super) const EFFICIENT_SIZE_MIN: u64 = 96 << 10;
 
-/// The least light size, unless the disk needs longer than this time for it.
-const LIGHT_SIZE_MIN: f64 = 250e3;
+/// The least light size, unless the disk needs longer than [`LIGHT_TIME_MAX`] for it. It is what
+/// the default disk writes in that time.
+const LIGHT_SIZE_MIN: u64 = 250_000;
+
+/// A choice: more lowers the latency of a moderate load (row `quarter`), but writes it twice.
 const LIGHT_TIME_MAX: Duration = Duration::from_millis(2);
 
-/// A flush is slow from this time on. Files must then be synced together, so that they share it.
+/// A flush is slow from this time on. Files must then be synced together, so that they share it
+/// (design decision 31). The threshold is a choice.
 const SLOW_FLUSH_MIN: Duration = Duration::from_micros(500);
 
+/// With slow flushes, a round overlaps another only if its bytes take as long as this many flushes.
+/// A choice: overlapping keeps the disk busy during the syncs, but halves the bytes per sync.
 const OVERLAP_FLUSH_COUNT: u32 = 64;
 
-/// The write window holds what the disk writes in this time and in two of its round trips.
+/// The write window holds what the disk writes in this time and in two of its round trips (design
+/// decision 21). A choice: more keeps the disk busier, but delays commits (row `quiet`).
 const WINDOW_TIME: Duration = Duration::from_millis(12);
 
 /// What the configuration says about a disk.
@@ -106,12 +114,16 @@ impl DiskSizes {
     /// A smaller round does not overlap another. Slow flushes stall most drives, and each round
     /// needs several.
     pub(super) fn overlapping_size_min(&self) -> u64 {
-        u64::from(self.has_slow_flushes()) * self.size_in(OVERLAP_FLUSH_COUNT * self.flush_time)
+        if self.has_slow_flushes() {
+            self.size_in(OVERLAP_FLUSH_COUNT * self.flush_time)
+        } else {
+            0
+        }
     }
 
     /// With fewer bytes in flight, writing them twice is faster than syncing their segments.
     pub(in crate::log) fn light_size(&self) -> u64 {
-        let least = self.size_in(LIGHT_TIME_MAX).min(LIGHT_SIZE_MIN as u64);
+        let least = self.size_in(LIGHT_TIME_MAX).min(LIGHT_SIZE_MIN);
         self.size_in(self.growth_time).max(least)
     }
 

@@ -81,8 +81,12 @@ struct World {
     latency: Duration,
 }
 
-fn promise(log: usize) -> Safety {
-    [Safety::PowerLoss, Safety::Kill][usize::from(log % 4 == 3)]
+fn guarantee(log: usize) -> Safety {
+    if log % 4 == 3 {
+        Safety::Kill
+    } else {
+        Safety::PowerLoss
+    }
 }
 
 impl World {
@@ -92,7 +96,7 @@ impl World {
         let mut schedulers = Vec::from_iter((0..SHARD_COUNT).map(new_scheduler));
         let logs = (0..LOG_COUNT).map(|log| Truth {
             shard: log % SHARD_COUNT,
-            slot: schedulers[log % SHARD_COUNT].insert(log, WriteState::new(0, promise(log))),
+            slot: schedulers[log % SHARD_COUNT].insert(log, WriteState::new(0, guarantee(log))),
             batch_ends: Vec::new(),
             kept: Default::default(),
             written: Vec::new(),
@@ -127,7 +131,8 @@ impl World {
     }
 
     fn journaled(&mut self, log: usize, bytes: Range<u64>, safety: Safety) {
-        let (from, to) = (bytes.start, self.logs[log].mark(bytes.end));
+        let from = bytes.start;
+        let to = self.logs[log].mark(bytes.end);
         for kept in &mut self.logs[log].kept[..=safety as usize] {
             kept.push(bytes.clone());
         }
@@ -135,7 +140,9 @@ impl World {
     }
 
     fn write(&mut self, log: usize) {
-        let (truth, ends, limit) = (&self.logs[log], self.state(log).ends(), self.unflushed_max);
+        let truth = &self.logs[log];
+        let ends = self.state(log).ends();
+        let limit = self.unflushed_max;
         let site = Site {
             position: ends.submitted,
             rest: None,
@@ -143,7 +150,7 @@ impl World {
             may_overlap: false,
         };
         let scheduler = &mut self.schedulers[truth.shard];
-        let Some((size, is_durable)) = scheduler.next_write(truth.slot, &site) else {
+        let Some(NextWrite { size, is_durable }) = scheduler.next_write(truth.slot, &site) else {
             return scheduler.blocked(truth.slot, limit);
         };
         let bytes = ends.submitted..ends.submitted + size;
@@ -171,7 +178,7 @@ impl World {
                     offered_to <= bytes.start,
                     "a ring gets batches once, in order"
                 );
-                match promise(log) {
+                match guarantee(log) {
                     _ if self.is_journal_full => {
                         self.change(log, |it| it.bypass_journal(bytes.end))
                     }
@@ -210,18 +217,20 @@ impl World {
         }
     }
 
-    /// Asks each scheduler for orders until the round stops changing, and checks all promises.
+    /// Asks each scheduler for orders until the round stops changing, and checks all guarantees.
     fn ask(&mut self) {
         let mut version = None;
         while version.replace(self.round.version()) != Some(self.round.version()) {
             for shard in self.first_running..SHARD_COUNT {
                 while let Some((log, order)) = self.schedulers[shard].next(self.now) {
                     self.obey(log, order);
+                    self.schedulers[shard].check_invariants();
                 }
             }
         }
         for log in 0..LOG_COUNT {
-            let (ends, truth) = (self.state(log).ends(), &mut self.logs[log]);
+            let ends = self.state(log).ends();
+            let truth = &mut self.logs[log];
             for (mark, safety) in [
                 (ends.kill_safe, Safety::Kill),
                 (ends.power_safe, Safety::PowerLoss),
@@ -251,6 +260,7 @@ impl World {
             Step::Wait(micros) => self.now = self.now + Duration::from_micros(micros),
             Step::ToggleFullJournal => self.is_journal_full ^= true,
         }
+        self.schedulers.iter().for_each(Scheduler::check_invariants);
         self.ask();
     }
 
@@ -261,7 +271,7 @@ impl World {
                 self.step(Step::Complete(0));
             }
             let alarms = self.schedulers.iter().filter_map(|it| it.alarm());
-            let Some(at) = alarms.map(|it| it.0).min() else {
+            let Some(at) = alarms.map(|it| it.at).min() else {
                 return;
             };
             assert!(
@@ -345,8 +355,8 @@ proptest! {
     }
 }
 
-fn cloud_volume() -> World {
-    let settings = Settings {
+pub(super) fn cloud_volume_settings() -> Settings {
+    Settings {
         sizes: DiskSizes::default(),
         route: None,
         paces_kill_safe_logs: true,
@@ -354,8 +364,11 @@ fn cloud_volume() -> World {
         shard_count: SHARD_COUNT as u64,
         ring_size: 32 << 20,
         is_journal_free: false,
-    };
-    World::new(settings, 0)
+    }
+}
+
+fn cloud_volume() -> World {
+    World::new(cloud_volume_settings(), 0)
 }
 
 #[test]

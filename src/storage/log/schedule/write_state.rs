@@ -9,10 +9,12 @@ use super::coverage::{Coverage, Mark, Run};
 use super::sizes::{EFFICIENT_SIZE_MIN, SMALL_SIZE_MAX};
 use crate::log::segment::align_down;
 
-/// The writes of one log at a time. The write window usually allows fewer.
+/// The writes of one log at a time. The write window usually allows fewer. A choice: it bounds
+/// the search for a completed write.
 const IN_FLIGHT_COUNT_MAX: usize = 64;
 
 /// After a hurried batch, this many more bytes are hurried too: the next one would wait for them.
+/// A choice: more covers longer gaps between such batches, but copies more to the cached ring.
 const HURRIED_SIZE: u64 = 1 << 20;
 
 /// What a batch survives.
@@ -54,6 +56,13 @@ enum WritePhase {
     Written,
     /// Written with `RWF_DSYNC`.
     Durable,
+}
+
+/// A write of a log's bytes up to `end`.
+#[derive(Clone, Copy, Debug)]
+struct Write {
+    end: Mark,
+    phase: WritePhase,
 }
 
 /// At most one sync of a log is in flight.
@@ -102,7 +111,7 @@ impl Totals {
 /// Each `u64` is a prefix of the bytes that were appended since the log was opened.
 pub(in crate::log) struct WriteState {
     /// What `acks=all` waits for.
-    promise: Safety,
+    guarantee: Safety,
     appended: Mark,
     /// It was offered to the journal, or is due. No later byte is submitted.
     placed: u64,
@@ -112,7 +121,7 @@ pub(in crate::log) struct WriteState {
     wanted: u64,
     submitted: u64,
     /// In the order of their bytes, until all earlier ones have completed too.
-    in_flight: VecDeque<(Mark, WritePhase)>,
+    in_flight: VecDeque<Write>,
     written: Mark,
     /// The written bytes after it were written with `RWF_DSYNC`.
     plain: u64,
@@ -130,10 +139,10 @@ pub(in crate::log) struct WriteState {
 
 impl WriteState {
     /// Returns the state of a log whose segments are durable up to `end`.
-    pub(in crate::log) fn new(end: Offset, promise: Safety) -> WriteState {
+    pub(in crate::log) fn new(end: Offset, guarantee: Safety) -> WriteState {
         let start = Mark { bytes: 0, end };
         WriteState {
-            promise,
+            guarantee,
             appended: start,
             placed: 0,
             due: 0,
@@ -165,14 +174,14 @@ impl WriteState {
 
     /// Returns the prefix that `acks=all` counts.
     pub(in crate::log) fn acknowledged(&self) -> u64 {
-        match self.promise {
+        match self.guarantee {
             Safety::Kill => self.kill_safe.prefix.bytes,
             Safety::PowerLoss => self.power_safe.prefix.bytes,
         }
     }
 
     pub(super) fn is_power_safe(&self) -> bool {
-        self.promise == Safety::PowerLoss
+        self.guarantee == Safety::PowerLoss
     }
 
     pub(super) fn placed(&self) -> u64 {
@@ -201,7 +210,11 @@ impl WriteState {
     pub(super) fn ready_size(&self) -> u64 {
         let is_ready =
             self.submitted < self.due || self.submitted + WRITE_UNIT as u64 <= self.wanted;
-        u64::from(is_ready) * (self.placed - self.submitted)
+        if is_ready {
+            self.placed - self.submitted
+        } else {
+            0
+        }
     }
 
     pub(super) fn backlog(&self) -> u64 {
@@ -232,16 +245,22 @@ impl WriteState {
     }
 
     pub(super) fn totals(&self) -> Totals {
-        let (appended, written) = (self.appended.bytes, self.written.bytes);
-        let (waiting, backlog) = (appended - self.placed, self.backlog());
+        let appended = self.appended.bytes;
+        let written = self.written.bytes;
+        let waiting = appended - self.placed;
+        let unacknowledged = if self.is_power_safe() {
+            appended - self.acknowledged()
+        } else {
+            0
+        };
         let is_writing = written < self.awaited.min(self.due)
             || written + WRITE_UNIT as u64 <= self.awaited.min(self.wanted);
         let due = self.due.max(self.submitted);
         Totals {
             waiting,
             waiting_logs: u64::from(waiting > 0),
-            unacknowledged: u64::from(self.is_power_safe()) * (appended - self.acknowledged()),
-            backlog,
+            unacknowledged,
+            backlog: self.backlog(),
             // A second write leaves the last unit, so its log still counts.
             backlog_logs: u64::from(self.acknowledged().min(self.placed) > due),
             writing_logs: u64::from(is_writing),
@@ -252,24 +271,26 @@ impl WriteState {
     }
 
     pub(super) fn check_invariants(&self) {
-        let (appended, written) = (self.appended.bytes, self.written.bytes);
-        let (kill_safe, power_safe) = (self.kill_safe.prefix, self.power_safe.prefix);
+        let appended = self.appended.bytes;
+        let written = self.written.bytes;
+        let kill_safe = self.kill_safe.prefix;
+        let power_safe = self.power_safe.prefix;
         let in_segments = [self.synced.bytes, written, self.submitted, self.placed];
         assert!(in_segments.is_sorted(), "rule 1: {in_segments:?}");
-        let promised = [self.synced.bytes, power_safe.bytes, kill_safe.bytes];
-        assert!(promised.is_sorted(), "rule 12: {promised:?}");
+        let guaranteed = [self.synced.bytes, power_safe.bytes, kill_safe.bytes];
+        assert!(guaranteed.is_sorted(), "rule 12: {guaranteed:?}");
         assert!((written..=appended).contains(&kill_safe.bytes), "rule 12");
         assert!(self.synced.end <= self.written.end && power_safe.end <= kill_safe.end);
         assert!(self.due.max(self.wanted) <= self.placed && self.placed <= appended);
-        let last = self.in_flight.back().map_or(written, |it| it.0.bytes);
+        let last = self.in_flight.back().map_or(written, |it| it.end.bytes);
         assert_eq!(last, self.submitted, "rule 3");
     }
 
-    pub(in crate::log) fn set_promise(&mut self, promise: Safety) {
-        if promise == Safety::PowerLoss && !self.is_power_safe() {
+    pub(in crate::log) fn set_guarantee(&mut self, guarantee: Safety) {
+        if guarantee == Safety::PowerLoss && !self.is_power_safe() {
             self.demand_sync(self.appended.bytes);
         }
-        self.promise = promise;
+        self.guarantee = guarantee;
     }
 
     pub(super) fn append(&mut self, size: u64, end: Offset) {
@@ -299,7 +320,7 @@ impl WriteState {
 
     /// Has the first `bytes` acknowledged from the segments.
     pub(in crate::log) fn bypass_journal(&mut self, bytes: u64) {
-        match self.promise {
+        match self.guarantee {
             Safety::Kill => self.demand_write(bytes),
             Safety::PowerLoss => self.demand_sync(bytes),
         }
@@ -317,9 +338,13 @@ impl WriteState {
         self.awaited = 0;
     }
 
-    /// Notes that a journal protects `run`. Returns whether a prefix has grown.
+    /// Records that a journal protects `run`. Returns whether a prefix has grown.
     pub(in crate::log) fn journaled(&mut self, run: Run, safety: Safety) -> bool {
-        self.kill_safe.add(run) | (safety == Safety::PowerLoss && self.power_safe.add(run))
+        let mut has_grown = self.kill_safe.add(run);
+        if safety == Safety::PowerLoss {
+            has_grown |= self.power_safe.add(run);
+        }
+        has_grown
     }
 
     /// Returns the size of the next write, if one can start.
@@ -329,7 +354,7 @@ impl WriteState {
     pub(super) fn next_write(&self, site: &Site, size_max: u64) -> Option<u64> {
         let head = site.position - align_down(site.position);
         let last = self.in_flight.back();
-        let shares_unit = head > 0 && last.is_some_and(|it| it.1 == WritePhase::Running);
+        let shares_unit = head > 0 && last.is_some_and(|it| it.phase == WritePhase::Running);
         if (shares_unit && !site.may_overlap) || self.in_flight.len() >= IN_FLIGHT_COUNT_MAX {
             return None;
         }
@@ -346,17 +371,22 @@ impl WriteState {
             whole
         } else if last.is_some() && self.awaited < self.submitted + size {
             // More batches will share the next write.
-            u64::from(whole >= EFFICIENT_SIZE_MIN) * whole
+            if whole < EFFICIENT_SIZE_MIN {
+                return None;
+            }
+            whole
         } else {
             size
         };
         (size > 0).then_some(size)
     }
 
-    /// Notes that no write can start. Returns whether no completion will change that either.
-    pub(super) fn blocked(&mut self, unflushed_max: u64) -> bool {
+    /// Records that no write can start. Leaves the round if no completion will change that.
+    pub(super) fn blocked(&mut self, unflushed_max: u64) {
         self.sync_before(unflushed_max);
-        self.in_flight.is_empty()
+        if self.in_flight.is_empty() && self.ready_size() > 0 {
+            self.leave_round();
+        }
     }
 
     /// Asks for a sync at half of the limit on unflushed bytes, at which the writes would stop.
@@ -366,29 +396,33 @@ impl WriteState {
         }
     }
 
-    /// Notes a write of the next `size` bytes. `end` follows the last batch that it completes.
+    /// Records a write of the next `size` bytes. `end` follows the last batch that it completes.
     pub(super) fn submit(&mut self, size: u64, end: Option<Offset>, unflushed_max: u64) {
-        let before = self.in_flight.back().map_or(self.written, |it| it.0);
+        let before = self.in_flight.back().map_or(self.written, |it| it.end);
         self.submitted += size;
-        let (bytes, end) = (self.submitted, end.unwrap_or(before.end));
-        let write = (Mark { bytes, end }, WritePhase::Running);
-        self.in_flight.push_back(write);
+        let end = Mark {
+            bytes: self.submitted,
+            end: end.unwrap_or(before.end),
+        };
+        let phase = WritePhase::Running;
+        self.in_flight.push_back(Write { end, phase });
         self.sync_before(unflushed_max);
     }
 
-    /// Notes the completion of the write that ends at `bytes`. Writes complete in any order.
+    /// Records the completion of the write that ends at `bytes`. Writes complete in any order.
     pub(super) fn complete(&mut self, bytes: u64, is_durable: bool) {
-        let write = self.in_flight.iter_mut().find(|it| it.0.bytes == bytes);
-        write.expect("a completed write was in flight").1 = match is_durable {
-            true => WritePhase::Durable,
-            false => WritePhase::Written,
+        let write = self.in_flight.iter_mut().find(|it| it.end.bytes == bytes);
+        let write = write.expect("a completed write was in flight");
+        write.phase = if is_durable {
+            WritePhase::Durable
+        } else {
+            WritePhase::Written
         };
-        while let Some((mark, phase)) =
-            (self.in_flight).pop_front_if(|it| it.1 != WritePhase::Running)
-        {
-            self.written = mark;
-            if phase == WritePhase::Written {
-                self.plain = mark.bytes;
+        let has_completed = |write: &mut Write| write.phase != WritePhase::Running;
+        while let Some(write) = self.in_flight.pop_front_if(has_completed) {
+            self.written = write.end;
+            if write.phase == WritePhase::Written {
+                self.plain = write.end.bytes;
             }
         }
         self.segments_progressed();
@@ -399,20 +433,21 @@ impl WriteState {
         self.sync = SyncPhase::Ordered;
     }
 
-    /// Notes that the ordered sync is submitted next. It covers the completed writes (rule 1).
+    /// Records that the ordered sync is submitted next. It covers the completed writes (rule 1).
     pub(in crate::log) fn begin_sync(&mut self) {
         assert!(self.is_syncing(), "a sync was ordered");
         self.sync = SyncPhase::Running(self.written);
     }
 
     pub(in crate::log) fn end_sync(&mut self) {
-        let SyncPhase::Running(mark) = std::mem::replace(&mut self.sync, SyncPhase::Idle) else {
+        let SyncPhase::Running(mark) = self.sync else {
             unreachable!("a sync ends after it has begun");
         };
         assert!(
             mark.bytes >= self.synced.bytes,
             "syncs of a log are in order"
         );
+        self.sync = SyncPhase::Idle;
         self.synced = mark;
         self.segments_progressed();
     }
@@ -422,12 +457,9 @@ impl WriteState {
         if self.synced.bytes >= self.plain {
             self.synced = self.written;
         }
-        for (to, safety) in [
-            (self.written, Safety::Kill),
-            (self.synced, Safety::PowerLoss),
-        ] {
-            self.journaled(Run { from: 0, to }, safety);
-        }
+        let prefix = |to| Run { from: 0, to };
+        self.journaled(prefix(self.written), Safety::Kill);
+        self.journaled(prefix(self.synced), Safety::PowerLoss);
     }
 
     /// Moves the end of a log back. All its batches are durable in its segments.
@@ -435,8 +467,10 @@ impl WriteState {
         assert_eq!(self.synced, self.appended, "it was flushed");
         assert!(!self.is_syncing(), "its sync would bring the end back");
         self.appended.end = end;
-        (self.written, self.synced) = (self.appended, self.appended);
-        (self.kill_safe.prefix, self.power_safe.prefix) = (self.appended, self.appended);
+        self.written = self.appended;
+        self.synced = self.appended;
+        self.kill_safe.prefix = self.appended;
+        self.power_safe.prefix = self.appended;
     }
 }
 

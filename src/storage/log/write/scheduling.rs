@@ -16,7 +16,9 @@ use super::{committer, placing, writer};
 use crate::log::journal::Journals;
 use crate::log::landmark::WritePath;
 use crate::log::log::LogInner;
-use crate::log::schedule::{DiskSizes, Ends, FixedRoute, Order, Scheduler, Settings, WriteState};
+use crate::log::schedule::{
+    Alarm, DiskSizes, Ends, FixedRoute, Order, Scheduler, Settings, WriteState,
+};
 use crate::log::{DirectoryOptions, Log, LogDirectory, LogError};
 
 type LogScheduler = Scheduler<Weak<LogInner>>;
@@ -86,12 +88,13 @@ impl LogDirectory {
     #[doc(hidden)]
     pub fn report_traffic(&self) {
         let (scheduling, now) = (self.scheduling(), self.reactor().recent());
-        let [round_count, paced_size, size] = scheduling.scheduler.borrow_mut().take_counts();
+        let counts = scheduling.scheduler.borrow_mut().take_counts();
         let transfers = self.disk().take_transfers();
-        scheduling.disk.count(transfers, size, now);
-        self.metrics().count(ShardCounter::DiskRounds, round_count);
-        (0..round_count).for_each(|_| self.landmarks().count_path(|| WritePath::Round));
-        (self.metrics()).count(ShardCounter::JournalPacedBytes, paced_size);
+        scheduling.disk.count(transfers, counts.appended_size, now);
+        self.metrics()
+            .count(ShardCounter::DiskRounds, counts.round_count);
+        (0..counts.round_count).for_each(|_| self.landmarks().count_path(|| WritePath::Round));
+        (self.metrics()).count(ShardCounter::JournalPacedBytes, counts.paced_size);
     }
 }
 
@@ -122,8 +125,14 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
         match alarm {
             _ if directory.is_stopped() => {}
             None => changed.await,
-            Some((at, None)) => drop(reactor.timeout(at.since(now), changed).await),
-            Some((at, Some(version))) => {
+            Some(Alarm {
+                at,
+                round_version: None,
+            }) => drop(reactor.timeout(at.since(now), changed).await),
+            Some(Alarm {
+                at,
+                round_version: Some(version),
+            }) => {
                 let changed = or(changed, scheduling.disk.round.changed_since(version));
                 reactor.timeout(at.since(now), changed).await;
             }

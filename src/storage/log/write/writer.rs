@@ -15,7 +15,7 @@ use ringlog_runtime::io::{File, IoClass, WRITE_UNIT, WriteBuffer};
 use super::allocate_ahead::{self, Allocation};
 use crate::log::landmark::WritePath;
 use crate::log::log::{Core, LogInner};
-use crate::log::schedule::Site;
+use crate::log::schedule::{NextWrite, Site};
 use crate::log::segment::{Segment, WRITE_SIZE_MAX, align_down, align_up};
 use crate::log::segment_state::Preparation;
 use crate::log::{BrokenRule, LogError};
@@ -124,7 +124,7 @@ fn next_write(log: &LogInner, core: &Core, unflushed_max: u64) -> Option<Write> 
         unflushed_max,
         may_overlap: directory.breaks(BrokenRule::OverlapsWrites),
     };
-    let (size, may_be_durable) = directory.scheduler().next_write(log.slot, &site)?;
+    let NextWrite { size, is_durable } = directory.scheduler().next_write(log.slot, &site)?;
     // A durable write cannot wait for free space, and does not sync the file's name.
     let can_be_durable = matches!(segment.allocation.get(), Allocation::Ahead { .. })
         && align_up(start + size) <= file.size()
@@ -133,7 +133,7 @@ fn next_write(log: &LogInner, core: &Core, unflushed_max: u64) -> Option<Write> 
         && directory.flushes_by_device();
     Some(Write {
         head: core.partial_unit[..(start % WRITE_UNIT as u64) as usize].to_vec(),
-        is_durable: may_be_durable && can_be_durable,
+        is_durable: is_durable && can_be_durable,
         segment: Rc::clone(segment),
         file,
         range: start..start + size,
