@@ -130,7 +130,8 @@ impl Opening<'_> {
         &mut self,
         has_checkpoint_file: bool,
     ) -> Result<(), OpenError> {
-        let (directory, partition) = (self.directory, self.options.key());
+        let directory = self.directory;
+        let partition = self.options.key();
         if self.report.created {
             directory.await_deferred_journal().await;
             self.claim.link = self.first_link();

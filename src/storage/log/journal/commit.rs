@@ -23,16 +23,19 @@ use crate::log::schedule::{Run, Safety};
 use crate::log::segment::{WRITE_SIZE_MAX, align_down, align_up};
 use crate::log::{LogDirectory, LogError};
 
-/// A group takes at most this fraction of the ring.
+/// A group takes at most this fraction of the ring. A choice: more lets fewer batches overflow to
+/// their segments, but lengthens the commit.
 const GROUP_DIVISOR: u64 = 4;
 
-/// A smaller group waits for the running commits, unless the last has already taken this time.
+/// A smaller group waits for the running commits, unless the last has already taken this time. Up
+/// to this many run at once. All three are choices: overlapping commits lower the latency (rows
+/// `quiet` and `slow-writes` of `bench/disks`), but take more operations.
 const PIPELINED_SIZE_MIN: u64 = 64 << 10;
 const SLOW_COMMIT_TIME: Duration = Duration::from_millis(5);
 const RUNNING_COUNT_MAX: usize = 4;
 
 /// Under load, small groups start at least this far apart. A faster disk would otherwise only get
-/// more and smaller writes.
+/// more and smaller writes. A choice: more saves CPU time, but adds latency.
 const BUSY_INTERVAL_MIN: Duration = Duration::from_micros(200);
 
 /// The group commits of one journal. Positions are those of the direct ring.
@@ -99,7 +102,8 @@ impl Runs {
             .iter()
             .filter_map(|(log, run)| Some((log.upgrade()?, *run)))
         {
-            if log.schedule(|it| it.journaled(run, safety)) {
+            let has_grown = log.schedule(|it| it.journaled(run, safety));
+            if has_grown {
                 log.acknowledge();
             }
         }
@@ -188,7 +192,8 @@ impl Journal {
     }
 
     fn is_commit_due(&self) -> bool {
-        let (next, running_count) = (self.commits.next.borrow(), self.commits.running_count.get());
+        let next = self.commits.next.borrow();
+        let running_count = self.commits.running_count.get();
         // A group can be released while its write is stuck, which must not land on the next lap.
         let is_within_lap = || next.range().end <= self.commits.written.get() + self.ring_size();
         (next.size > 0 && running_count == 0)
@@ -255,7 +260,8 @@ impl Journal {
     }
 
     async fn commit(&self, directory: &LogDirectory, group: &Group) -> Result<(), LogError> {
-        let (commits, range) = (&self.commits, group.range());
+        let commits = &self.commits;
+        let range = group.range();
         let flush_failed = |error| LogError::flush(self.file.path(), error);
         let durable_position = self.durable_write_position(directory, group);
         if let Some(position) = durable_position {
@@ -299,7 +305,8 @@ impl Journal {
     }
 
     async fn write(&self, directory: &LogDirectory, group: &Group) -> Result<(), LogError> {
-        let (mut rest, mut writes) = (group.range(), Vec::new());
+        let mut rest = group.range();
+        let mut writes = Vec::new();
         while !rest.is_empty() {
             let (in_file, to_end) = Ring::Direct.locate(rest.start, self.ring_size());
             let part = rest.start..rest.end.min(rest.start + to_end.min(WRITE_SIZE_MAX));
@@ -327,7 +334,8 @@ impl Journal {
 
 /// Starts the commits until the directory stops or fails.
 pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
-    let (commits, reactor) = (&journal.commits, directory.reactor());
+    let commits = &journal.commits;
+    let reactor = directory.reactor();
     while !directory.is_stopped() {
         if !journal.is_commit_due() {
             commits.changed.notified().await;
@@ -341,19 +349,20 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
         let started_at = reactor.recent();
         commits.started_at.set(started_at);
         let group = commits.next.replace_with(|it| it.successor());
-        let head = journal.spaces[Ring::Direct as usize]
-            .head
-            .replace(group.range().end);
+        let head = &journal.spaces[Ring::Direct as usize].head;
+        let range = group.range();
         assert_eq!(
-            head,
-            group.range().start + group.size,
+            head.get(),
+            range.start + group.size,
             "a group ends at the head"
         );
+        head.set(range.end);
         if commits.running_count.get() == 0 {
             commits.moved_at.set(started_at);
         }
         commits.running_count.update(|it| it + 1);
-        let (journal, directory) = (Rc::clone(&journal), directory.clone());
+        let journal = Rc::clone(&journal);
+        let directory = directory.clone();
         let committing = async move {
             if let Err(error) = journal.commit(&directory, &group).await {
                 directory.fail(&error);

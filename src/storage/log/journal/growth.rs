@@ -21,7 +21,8 @@ impl Journal {
     pub(super) async fn grow(&self, directory: &LogDirectory, size: u64) -> Result<(), LogError> {
         assert!(self.generations.is_empty());
         self.await_idle_rings(directory).await?;
-        let (before, heads) = (self.ring_size(), self.heads());
+        let before = self.ring_size();
+        let heads = self.heads();
         // The header with the higher starts is the newer one.
         let starts = heads.map(|head| (head + 1).next_multiple_of(size));
         self.write_header(directory, size, starts).await?;

@@ -13,11 +13,13 @@ use crate::log::log::LogInner;
 impl LogInner {
     /// Returns whether the log's checkpoint names `journal`, and otherwise requests one that does.
     pub(in crate::log) fn link_to(self: &Rc<Self>, journal: &Journal) -> bool {
-        let (state, link) = (&self.checkpoint.link, JournalLink::Needs(journal.id));
+        let state = &self.checkpoint.link;
+        let link = JournalLink::Needs(journal.id);
         if state.is_replaying.get() {
             return false;
         }
-        if state.wanted.replace(link) != link {
+        if state.wanted.get() != link {
+            state.wanted.set(link);
             self.directory.want_checkpoint(self);
         }
         state.durable.get() == link

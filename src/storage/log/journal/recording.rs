@@ -22,12 +22,15 @@ impl Journal {
         run: Run,
     ) -> Result<bool, LogError> {
         let directory = &log.directory;
-        match ring {
-            Ring::Cached if self.store(directory, log.key(), batch)? => {
-                log.schedule(|it| it.journaled(run, Safety::Kill));
-            }
-            Ring::Direct if self.stage(log, batch, run) => {}
-            _ => return Ok(false),
+        let had_space = match ring {
+            Ring::Cached => self.store(directory, log.key(), batch)?,
+            Ring::Direct => self.stage(log, batch, run),
+        };
+        if !had_space {
+            return Ok(false);
+        }
+        if ring == Ring::Cached {
+            log.schedule(|it| it.journaled(run, Safety::Kill));
         }
         (directory.landmarks()).count_path(|| WritePath::in_ring(ring, run.to.bytes - run.from));
         let needs_flush =

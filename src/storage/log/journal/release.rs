@@ -18,11 +18,13 @@ use crate::log::log::LogInner;
 use crate::log::schedule::Ends;
 use crate::log::{LogDirectory, LogError, TailBudget};
 
-/// A generation ends when it has this fraction of either ring.
+/// A generation ends when it has this fraction of either ring. A choice: smaller generations free
+/// space more evenly, but each release writes the header.
 const GENERATION_DIVISOR: u64 = 8;
 
 /// A generation is released when the ended ones after it have this fraction of either ring. The
-/// rest of the ring takes appends meanwhile.
+/// rest of the ring takes appends meanwhile. A choice: keeping more gathers larger second writes,
+/// but lets more batches overflow.
 const KEPT_DIVISOR: u64 = 2;
 
 /// A generation is released at this age, if checkpoints have stored its batches by then.
@@ -197,9 +199,12 @@ impl Journal {
     fn due_count(&self, directory: &LogDirectory, now: Monotonic) -> usize {
         let generations = &self.generations;
         let queue = generations.queue.borrow();
-        let wanted = generations.wanted_number.get();
-        let wanted = wanted.saturating_sub(generations.first_number.get()) as usize;
-        let wanted = self.growing_to.get().map_or(wanted, |_| queue.len());
+        let wanted_count = if self.growing_to.get().is_some() {
+            queue.len()
+        } else {
+            let wanted_number = generations.wanted_number.get();
+            wanted_number.saturating_sub(generations.first_number.get()) as usize
+        };
         let ended_count = queue.iter().filter(|it| it.ends.is_some()).count();
         let is_displaced = |ends: [u64; 2]| {
             let mut rings = generations.last_ends.get().into_iter().zip(ends);
@@ -209,14 +214,10 @@ impl Journal {
         let rings_size = self.ring_size() * directory.reactor().shard_count() as u64;
         let kept_from = directory.tail_budget().oldest_kept(rings_size);
         let pins_too_much = |it: &Generation| it.pins_from.is_some_and(|from| from < kept_from);
-        let count = (queue.iter().take_while(is_due).count())
-            .max(
-                queue
-                    .iter()
-                    .rposition(pins_too_much)
-                    .map_or(0, |index| index + 1),
-            )
-            .max(wanted);
+        let old_count = queue.iter().take_while(is_due).count();
+        let last_pinning = queue.iter().rposition(pins_too_much);
+        let pinning_count = last_pinning.map_or(0, |index| index + 1);
+        let count = old_count.max(pinning_count).max(wanted_count);
         drop(queue);
         if count > ended_count {
             self.end_generation();
@@ -273,7 +274,8 @@ async fn store(members: &[Member]) -> Result<(), LogError> {
 
 /// Releases generations until the directory stops or fails.
 pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
-    let (reactor, generations) = (directory.reactor(), &journal.generations);
+    let reactor = directory.reactor();
+    let generations = &journal.generations;
     while !directory.is_stopped() {
         let now = reactor.now();
         let count = journal.due_count(&directory, now);
@@ -293,10 +295,12 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
         }
         let changed = generations.changed.notified();
         let has_pins = (generations.queue.borrow().iter()).any(|it| it.pins_from.is_some());
-        match (generations.is_empty(), has_pins) {
-            (true, _) => changed.await,
-            (_, true) => drop(reactor.timeout(PIN_CHECK_INTERVAL, changed).await),
-            (_, false) => drop(reactor.timeout(AGE_CHECK_INTERVAL, changed).await),
+        if generations.is_empty() {
+            changed.await;
+        } else if has_pins {
+            reactor.timeout(PIN_CHECK_INTERVAL, changed).await;
+        } else {
+            reactor.timeout(AGE_CHECK_INTERVAL, changed).await;
         }
     }
 }

@@ -8,12 +8,14 @@ use ringlog_base::types::Monotonic;
 
 use crate::log::segment::{align_down, align_up};
 
-/// A ring is prepared in steps between these fractions of its size.
+/// A ring is prepared in steps between these fractions of its size. A choice: small steps save
+/// memory under a light load, and large ones keep ahead of a heavy one.
 const STEP_DIVISOR_MAX: u64 = 128;
 const STEP_DIVISOR_MIN: u64 = 8;
 
 /// The step doubles if the last one lasted less than the first time beyond its preparation, and
 /// halves after the second. Both grow with that preparation, which takes seconds on a slow disk.
+/// The times are a choice, with the same trade-off.
 const STEP_TIME_MIN: Duration = Duration::from_millis(50);
 const STEP_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -32,7 +34,9 @@ pub(super) struct RingSpace {
     pub(super) prepared: Cell<u64>,
     pub(super) is_preparing: Cell<bool>,
     step: Cell<u64>,
-    began_and_ended_at: Cell<[Monotonic; 2]>,
+    /// When the preparation of the last step began and ended.
+    began_at: Cell<Monotonic>,
+    ended_at: Cell<Monotonic>,
 }
 
 impl RingSpace {
@@ -65,7 +69,8 @@ impl RingSpace {
 
     /// Takes `size` bytes and returns their position.
     pub(super) fn take(&self, size: usize) -> Option<u64> {
-        let (position, end) = (self.head.get(), self.head.get() + size as u64);
+        let position = self.head.get();
+        let end = position + size as u64;
         if self.is_full(size) {
             return None;
         }
@@ -88,7 +93,7 @@ impl RingSpace {
 
     /// Notes that the positions of [`RingSpace::next_range`] are prepared.
     pub(super) fn extend(&self, range: Range<u64>, now: Monotonic) {
-        self.began_and_ended_at.update(|it| [it[0], now]);
+        self.ended_at.set(now);
         let end_in_ring = (range.end - 1) % self.size() + 1;
         self.allocated_size.update(|it| it.max(end_in_ring));
         self.prepared.set(range.end);
@@ -96,7 +101,8 @@ impl RingSpace {
 
     /// Counts all blocks as prepared, for a ring that needs nothing else.
     pub(super) fn skip_allocated(&self) {
-        let (prepared, allocated_size) = (self.prepared.get(), self.allocated_size.get());
+        let prepared = self.prepared.get();
+        let allocated_size = self.allocated_size.get();
         if allocated_size == self.size() {
             self.prepared.set(u64::MAX);
         } else {
@@ -107,8 +113,10 @@ impl RingSpace {
 
     /// Returns the positions to prepare next. They do not wrap around, and all or none are new.
     pub(super) fn next_range(&self, now: Monotonic) -> Range<u64> {
-        let [began_at, ended_at] = self.began_and_ended_at.replace([now; 2]);
-        let (busy, idle) = (ended_at.since(began_at), now.since(ended_at));
+        let busy = self.ended_at.get().since(self.began_at.get());
+        let idle = now.since(self.ended_at.get());
+        self.began_at.set(now);
+        self.ended_at.set(now);
         let from = self.prepared.get();
         if from > 0 && idle < STEP_TIME_MIN + busy {
             self.resize_step(self.step.get() * 2);

@@ -59,7 +59,8 @@ impl Journal {
             ring_size_max,
             is_cached,
         } = options;
-        let (disk, reactor) = (&home.disk, directory.reactor());
+        let disk = &home.disk;
+        let reactor = directory.reactor();
         let [mapped_path, path] =
             Ring::ALL.map(|it| home.path.join(it.file_name(reactor.shard().0)));
         let id = JournalId(reactor.random().max(1));
@@ -107,7 +108,8 @@ impl Journal {
     /// Prepares the start of each ring, and starts the journal's tasks.
     pub(super) async fn start(self: &Rc<Self>, directory: &LogDirectory) {
         self.prepare_starts(directory).await;
-        let (journals, reactor) = (directory.journals(), directory.reactor());
+        let journals = directory.journals();
+        let reactor = directory.reactor();
         journals.with(directory.path(), |it| {
             it.running.push(Arc::clone(&self.watched))
         });
@@ -195,7 +197,8 @@ impl Journal {
         let position = space.take(frame_size(size));
         if space.needs_preparing() {
             space.is_preparing.set(true);
-            let (journal, directory) = (Rc::clone(self), directory.clone());
+            let journal = Rc::clone(self);
+            let directory = directory.clone();
             let reactor = directory.reactor().clone();
             let preparing = async move {
                 if !journal.prepare(&directory, ring).await {
@@ -220,9 +223,10 @@ impl Journal {
         } else {
             0
         };
-        if directory.is_stopped()
-            || (claimed_size > 0 && !directory.space().claim_optional(claimed_size))
-        {
+        if directory.is_stopped() {
+            return false;
+        }
+        if claimed_size > 0 && !directory.space().claim_optional(claimed_size) {
             return false;
         }
         let (from, _) = ring.locate(start, space.size());
@@ -240,7 +244,8 @@ impl Journal {
             }
             Err(error) if error.is_no_space() => {
                 // The log directory reports its own lack of space.
-                if has_own_space && !self.has_reported_full.replace(true) {
+                if has_own_space && !self.has_reported_full.get() {
+                    self.has_reported_full.set(true);
                     logging::warn!(%error, "the journal's disk is full; small appends are slower \
                          until it has space");
                 }
@@ -261,7 +266,8 @@ impl Journal {
             let prepared = mapped.prepare(range, is_new).await;
             return prepared.map_err(|error| LogError::io(&self.mapped_path, error));
         }
-        let (file, path) = (&self.file, self.file.path());
+        let file = &self.file;
+        let path = self.file.path();
         // In blocks that are only allocated, each commit would also wait for the file system's log.
         let zeroed = file.write_zeros(range.start, range.end, IoClass::Background);
         zeroed.await.map_err(|error| LogError::io(path, error))?;
@@ -293,7 +299,8 @@ impl Journal {
                 let (now, later) = bytes.split_at(bytes.len().min(to_end as usize));
                 let stored = mapped.store(in_file, now);
                 stored.map_err(|error| LogError::io(&self.mapped_path, error))?;
-                (position, bytes) = (position + now.len() as u64, later);
+                position += now.len() as u64;
+                bytes = later;
             }
         }
         Ok(true)

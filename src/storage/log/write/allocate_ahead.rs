@@ -19,14 +19,16 @@ use crate::log::segment::{Segment, align_down, align_up};
 use crate::log::segment_state::Preparation;
 
 /// An allocation costs as much as one write on a worker, and the write that crosses into it takes
-/// two operations. So each serves this many writes, within the log's share of the budget.
+/// two operations. So each serves this many writes, within the log's share of the budget. A
+/// choice: more saves CPU time, but holds more disk space.
 const AHEAD_WRITE_COUNT: u64 = 64;
 
 /// A file grows by at most its own size, and by at least this. On a busy disk even a smaller file
-/// does, because each write that extends it would take two operations.
+/// does, because each write that extends it would take two operations. The size is a choice.
 const STEP_MIN: u64 = 256 << 10;
 
-/// A disk that is not busy allocates only for writes of this size.
+/// A disk that is not busy allocates only for writes of this size. A choice: less saves hand-offs
+/// to workers, but holds disk space for more logs.
 const WRITE_SIZE_MIN: u64 = 16 << 10;
 
 /// What a segment has allocated ahead.
@@ -42,7 +44,8 @@ pub(in crate::log) enum Allocation {
 
 /// Starts an allocation if the active segment's writes near the end of its file.
 pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
-    let (directory, write_size) = (&log.directory, log.mean_write_size.get());
+    let directory = &log.directory;
+    let write_size = log.mean_write_size.get();
     let is_possible = directory.facts().file_system.gains_from_allocation()
         && segment.allocation.get() != Allocation::Rejected
         && !segment.is_being_prepared()
@@ -69,7 +72,9 @@ pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     }
     directory.add_ahead(segment, size);
     segment.prepare(Preparation::Growing);
-    let (reactor, log, segment) = (&log.reactor, Rc::clone(log), Rc::clone(segment));
+    let reactor = &log.reactor;
+    let log = Rc::clone(log);
+    let segment = Rc::clone(segment);
     let allocating = async move {
         let allocation = allocate(&log, &file, from, size).await;
         log.directory.space().settle(size);

@@ -76,7 +76,6 @@ pub struct LogProgress {
 pub type OnProgress = std::rc::Rc<dyn Fn(LogProgress)>;
 
 impl AppendPlan {
-    #[doc(hidden)]
     pub fn of(batch: &ValidatedBatch) -> AppendPlan {
         AppendPlan {
             size: batch.size_in_bytes(),
@@ -87,7 +86,6 @@ impl AppendPlan {
 }
 
 impl BatchToAppend {
-    #[doc(hidden)]
     pub fn of(batch: &ValidatedBatch, base_offset: Offset, epoch: LeaderEpoch) -> Self {
         BatchToAppend {
             head: batch.head(base_offset, epoch),

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ringlog_base::types::ShardId;
 
-/// A shard advances the clock in steps of this size, so that cores rarely share a write.
+/// A shard advances the clock in steps of this size, so that cores rarely share a write. A choice:
+/// larger steps make the clock less exact.
 const PUBLISHED_SIZE_MIN: u64 = 256 << 10;
 
 const NEVER: u64 = u64::MAX;
@@ -63,7 +64,12 @@ impl ByteClock {
     /// shard gets one message.
     pub(super) fn wake_overdue(&self, time: u64, wake: &dyn Fn(ShardId)) {
         for (CacheLine(slot), shard) in self.deadlines.iter().zip(0..) {
-            if slot.load(Ordering::Relaxed) < time && slot.swap(NEVER, Ordering::Relaxed) != NEVER {
+            if slot.load(Ordering::Relaxed) >= time {
+                continue;
+            }
+            // Another shard may have cleared it meanwhile.
+            let deadline = slot.swap(NEVER, Ordering::Relaxed);
+            if deadline != NEVER {
                 wake(ShardId(shard));
             }
         }

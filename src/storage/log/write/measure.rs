@@ -18,16 +18,18 @@ use crate::log::{DirectoryOptions, Journals, LogError};
 
 const FILE_NAME: &str = ".ringlog-measure";
 
-/// A disk with less free space than 16 times this is not measured.
+/// A disk with less free space than 16 times this is not measured. A choice: more is more
+/// exact on a fast disk, but delays startup.
 const MEASURED_SIZE_MAX: u64 = 16 << 20;
 
-/// A burst of writes that takes this long has outlasted a cloud volume's credit.
+/// A burst of writes that takes this long has outlasted a cloud volume's credit. The emulated
+/// volumes of `bench/disks` save up 10 ms.
 const BURST_TIME: Duration = Duration::from_millis(20);
 
-/// No step begins after this time.
+/// No step begins after this time. A choice: more lets a slow disk finish, but delays startup.
 const TIME_MAX: Duration = Duration::from_millis(400);
 
-/// A burst of small writes goes to this many files, like a round.
+/// A burst of small writes goes to this many files, like a round. A choice, like [`TIME_MAX`].
 const FILE_COUNT: u32 = 32;
 
 struct Bursts<'a> {
@@ -45,7 +47,8 @@ pub(super) async fn measure_once(
     facts: &DiskFacts,
     journals: &Journals,
 ) -> Result<(), LogError> {
-    let (known, directory) = (&options.small_writes.sizes, options.path.display());
+    let known = &options.small_writes.sizes;
+    let directory = options.path.display();
     if known.get().is_some() {
         return Ok(());
     }
@@ -78,25 +81,29 @@ pub(super) async fn measure_once(
 impl Bursts<'_> {
     /// What the time does not allow keeps its default.
     async fn run(&self) -> Result<DiskSizes, LogError> {
-        let (unit, mut sizes) = (WRITE_UNIT as u64, DiskSizes::default());
+        let unit = WRITE_UNIT as u64;
+        let mut sizes = DiskSizes::default();
         let mut files = vec![self.new_file(MEASURED_SIZE_MAX).await?];
-        let mut shortest = [Duration::MAX; 3];
+        let mut latency = Duration::MAX;
+        let mut flush_time = Duration::MAX;
+        let mut growing = Duration::MAX;
         for index in (0..3).take_while(|it| *it == 0 || self.has_time()) {
             let range = index * unit..(index + 1) * unit;
             self.write(&files, range.clone()).await?;
-            let growing = self.sync(&files).await?;
-            let latency = self.write(&files, range).await?;
-            let times = [latency, self.sync(&files).await?, growing];
-            shortest = std::array::from_fn(|index| shortest[index].min(times[index]));
+            growing = growing.min(self.sync(&files).await?);
+            latency = latency.min(self.write(&files, range).await?);
+            flush_time = flush_time.min(self.sync(&files).await?);
         }
-        let [latency, flush_time, growing] = shortest;
-        (sizes.latency, sizes.flush_time) = (latency, flush_time);
+        sizes.latency = latency;
+        sizes.flush_time = flush_time;
         sizes.growth_time = growing.saturating_sub(flush_time);
         let beyond_latency = |time: Duration| time.saturating_sub(latency).max(time / 4);
-        let (mut end, mut time) = (WRITE_SIZE_MAX / 4, Duration::ZERO);
+        let mut end = WRITE_SIZE_MAX / 4;
+        let mut time = Duration::ZERO;
         while end < MEASURED_SIZE_MAX && time < BURST_TIME && self.has_time() {
             time = beyond_latency(self.write(&files, end..2 * end).await?);
-            (sizes.bandwidth, end) = (end as f64 / time.as_secs_f64(), 2 * end);
+            sizes.bandwidth = end as f64 / time.as_secs_f64();
+            end *= 2;
         }
         while files.len() < FILE_COUNT as usize && self.has_time() {
             files.push(self.new_file(WRITE_SIZE_MAX / 8).await?);
@@ -157,7 +164,8 @@ impl Bursts<'_> {
         &self,
         all: impl Iterator<Item = Task<io::Result<T>>>,
     ) -> io::Result<Duration> {
-        let (began, mut outcome) = (self.reactor.now(), Ok(()));
+        let began = self.reactor.now();
+        let mut outcome = Ok(());
         for operation in Vec::from_iter(all) {
             outcome = outcome.and(operation.await.map(drop));
         }

@@ -34,7 +34,8 @@ pub(super) fn journal(log: &Rc<LogInner>, core: &Core, bytes: Range<u64>) -> Res
         Ring::Direct
     };
     for batch in core.tail.batches_in(bytes) {
-        let counter = if journal.record(log, ring, [&batch.head, &batch.body], batch.run())? {
+        let had_space = journal.record(log, ring, [&batch.head, &batch.body], batch.run())?;
+        let counter = if had_space {
             ShardCounter::JournalBytes
         } else {
             log.schedule(|it| it.bypass_journal(batch.run().to.bytes));

@@ -101,7 +101,9 @@ mod tests {
     fn predictions_recover_from_any_surprise_while_the_pipeline_stays_full() {
         let mut random = Random::stream(1, "positions", 0);
         for depth in [1, 2, 5, 20] {
-            let (mut slot, mut queue, mut end) = (Slot::default(), VecDeque::new(), 0);
+            let mut slot = Slot::default();
+            let mut queue = VecDeque::new();
+            let mut end = 0;
             for number in 0..6000 {
                 // Addresses are reused, but not while their batch can be waiting.
                 let start = (number % (depth + 12)) << 20;

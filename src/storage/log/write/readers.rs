@@ -28,7 +28,8 @@ impl Readers {
     fn advance<T: Any>(&mut self, reader: &Weak<T>, next_offset: Offset) {
         let is_own = |it: &&mut Position| std::ptr::addr_eq(it.reader.as_ptr(), reader.as_ptr());
         if let Some(known) = self.0.iter_mut().find(is_own) {
-            (known.next_offset, known.holding_since) = (next_offset, None);
+            known.next_offset = next_offset;
+            known.holding_since = None;
             return;
         }
         let new = Position {
@@ -47,7 +48,11 @@ impl Readers {
 
     fn need(&mut self, offset: Offset, now: Monotonic) -> bool {
         self.0.retain_mut(|it| {
-            it.next_offset > offset || now.since(*it.holding_since.get_or_insert(now)) < PAUSE_MAX
+            if it.next_offset > offset {
+                return true;
+            }
+            let holding_since = *it.holding_since.get_or_insert(now);
+            now.since(holding_since) < PAUSE_MAX
         });
         self.0.iter().any(|it| it.next_offset <= offset)
     }
@@ -55,7 +60,6 @@ impl Readers {
 
 impl Log {
     /// Notes where a consumer will read next. `reader` identifies it for as long as it exists.
-    #[doc(hidden)]
     pub fn reader_reached<T: Any>(&self, reader: &Weak<T>, next_offset: Offset) {
         self.inner.readers.borrow_mut().advance(reader, next_offset);
     }
@@ -76,7 +80,8 @@ mod tests {
 
     #[test]
     fn a_paused_reader_counts_beside_a_running_one_until_it_is_continued_or_forgotten() {
-        let (mut readers, now) = (Readers::default(), Monotonic(1));
+        let mut readers = Readers::default();
+        let now = Monotonic(1);
         let [paused, running, successor] = [0, 1, 2].map(Arc::new);
         readers.advance(&Arc::downgrade(&paused), 10);
         readers.advance(&Arc::downgrade(&running), 10);

@@ -31,7 +31,6 @@ struct Sample {
 
 impl SmallWrites {
     /// Returns the disk's limits, and its load in the last sample.
-    #[doc(hidden)]
     pub fn report(&self) -> DiskReport {
         let sample = self.sample.lock().unwrap_or_else(PoisonError::into_inner);
         sample.last
@@ -46,9 +45,11 @@ impl SmallWrites {
         let Some(sizes) = self.sizes.get().filter(|_| time >= SAMPLE_TIME) else {
             return;
         };
-        let (Sample { transfers, .. }, last) = (&sample, sample.last);
+        let transfers = &sample.transfers;
+        let last = sample.last;
         let rate = |count: u64| count as f64 / time.as_secs_f64();
-        let (bytes, operations) = (rate(transfers.size), rate(transfers.operation_count));
+        let bytes = rate(transfers.size);
+        let operations = rate(transfers.operation_count);
         let operation_limit = 1.0 / sizes.operation_time.as_secs_f64();
         let bytes_per_second = bytes.max(sizes.bandwidth).max(last.bytes_per_second);
         let operations_per_second =

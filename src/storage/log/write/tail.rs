@@ -48,21 +48,32 @@ impl CachedBatch {
     }
 
     pub(super) fn run(&self) -> Run {
-        let (bytes, end) = (self.bytes + self.size() as u64, self.last_offset + 1);
-        let (from, to) = (self.bytes, Mark { bytes, end });
-        Run { from, to }
+        let to = Mark {
+            bytes: self.bytes + self.size() as u64,
+            end: self.last_offset + 1,
+        };
+        Run {
+            from: self.bytes,
+            to,
+        }
     }
 
     /// What the budget is charged for it.
     pub(in crate::log) fn charge(&self) -> usize {
         // A large batch's own buffer has whole units, on average one more than the batch fills.
-        let is_large = self.size() >= PREDICTED_SIZE_MIN;
-        self.size() + BATCH_OVERHEAD + usize::from(is_large) * WRITE_UNIT
+        let padding = if self.size() >= PREDICTED_SIZE_MIN {
+            WRITE_UNIT
+        } else {
+            0
+        };
+        self.size() + BATCH_OVERHEAD + padding
     }
 
     /// Adds a part of its bytes to `target`.
     pub(super) fn add_to(&self, target: &mut BufferFiller, part: Range<usize>, may_share: bool) {
-        let (from, to, head_size) = (part.start, part.end, self.head.len());
+        let from = part.start;
+        let to = part.end;
+        let head_size = self.head.len();
         target.extend(&self.head[from.min(head_size)..to.min(head_size)]);
         let in_body = from.saturating_sub(head_size)..to.saturating_sub(head_size);
         if may_share && !in_body.is_empty() {
@@ -158,12 +169,14 @@ impl Tail {
     /// Returns the batches that overlap these bytes of the log, which are not written.
     pub(super) fn batches_in(&self, bytes: Range<u64>) -> impl Iterator<Item = &CachedBatch> {
         // Only the unwritten ones are searched: the others have left the CPU's caches.
-        let (mut low, mut high) = (self.written_count(), self.batches.len());
+        let mut low = self.written_count();
+        let mut high = self.batches.len();
         while low < high {
             let middle = low.midpoint(high);
-            match self.batches[middle].run().to.bytes <= bytes.start {
-                true => low = middle + 1,
-                false => high = middle,
+            if self.batches[middle].run().to.bytes <= bytes.start {
+                low = middle + 1;
+            } else {
+                high = middle;
             }
         }
         (self.batches.range(low..)).take_while(move |it| it.bytes < bytes.end)
@@ -177,7 +190,9 @@ impl Tail {
         for batch in unwritten.take_while(|it| it.bytes < bytes) {
             let size = (bytes - batch.bytes).min(batch.size() as u64);
             batch.segment.written_position.set(batch.position + size);
-            charges.extend((size == batch.size() as u64).then(|| batch.charge()));
+            if size == batch.size() as u64 {
+                charges.push(batch.charge());
+            }
         }
         self.unwritten_number += charges.len() as u64;
         charges

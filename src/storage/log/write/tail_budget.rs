@@ -123,7 +123,8 @@ impl BudgetInner {
     fn must_evict(&mut self) -> bool {
         let held_size = self.held_size();
         let granted = self.lease.resize(held_size.min(self.limit));
-        let (node, oldest) = (&self.node, self.written.front());
+        let node = &self.node;
+        let oldest = self.written.front();
         let expires_at = oldest.map(|it| it.produced_before.saturating_add(node.total_size));
         let leased = oldest.filter(|_| self.used > self.lease.floor());
         let protected_size = node.total_size / 4 * PROTECTED_QUARTERS;
@@ -181,7 +182,6 @@ impl TailBudget {
     }
 
     /// Returns one shard's part of a node's cache.
-    #[doc(hidden)]
     pub fn of_shard(node: NodeTailCache, shard: ShardId) -> TailBudget {
         let lease = node.budget.lease(node.share / STEP_COUNT);
         let size_max = lease.size_max();
@@ -207,13 +207,11 @@ impl TailBudget {
 
     /// Sets how this shard asks another, or itself, to call [`TailBudget::evict`]. `wake` must only
     /// send a message.
-    #[doc(hidden)]
     pub fn on_overdue(&self, wake: Box<dyn Fn(ShardId)>) {
         self.inner.borrow_mut().wake = wake;
     }
 
     /// Makes the budget grow on demand.
-    #[doc(hidden)]
     pub fn start_small(&self) {
         let mut inner = self.inner.borrow_mut();
         inner.limit_min = inner.node.share.min(LIMIT_MIN);
@@ -254,7 +252,6 @@ impl TailBudget {
     }
 
     /// Counts a produce request of `size` bytes that this shard has received.
-    #[doc(hidden)]
     pub fn request_received(&self, size: usize) {
         let mut inner = self.inner.borrow_mut();
         if let Some(time) = inner.node.produced.advance(size) {
@@ -263,7 +260,6 @@ impl TailBudget {
     }
 
     /// Returns the bytes of all produce requests that the broker has received.
-    #[doc(hidden)]
     pub fn received_size(&self) -> u64 {
         self.inner.borrow().node.produced.now()
     }
@@ -315,7 +311,6 @@ impl TailBudget {
 
     /// Drops the oldest written batches that exceed the budget or are too old. No tail may be
     /// borrowed.
-    #[doc(hidden)]
     pub fn evict(&self) {
         loop {
             let mut inner = self.inner.borrow_mut();

@@ -54,9 +54,10 @@ pub(in crate::log) fn applied(log: &Rc<LogInner>, aborted: Option<AbortedTransac
     if let Some(entry) = aborted {
         aborted::append(log, entry);
     }
-    if log.directory.format_state().is_raised() || log.transactions.awaits_format.replace(true) {
+    if log.directory.format_state().is_raised() || log.transactions.awaits_format.get() {
         return;
     }
+    log.transactions.awaits_format.set(true);
     let waiting = Rc::clone(log);
     let raise = async move {
         match waiting.directory.allow_transactions().await {

@@ -16,7 +16,7 @@ use crate::log::journal::Journal;
 use crate::log::schedule::Totals;
 
 /// A shard publishes its part when it has changed by this many bytes, so that appends on different
-/// cores rarely write to the same memory.
+/// cores rarely write to the same memory. A choice: larger steps make the limit less exact.
 const PUBLISHED_STEP: u64 = 64 << 10;
 
 /// The unwritten bytes of one directory, as all shards have published them. Clones share them.
@@ -72,12 +72,14 @@ impl OwnUnwritten {
     }
 
     pub(super) fn update(&self, Totals { unwritten, due, .. }: Totals) {
-        if !self.is_due.replace(due > 0) && due > 0 {
+        if due > 0 && !self.is_due.get() {
             self.write_completed();
         }
+        self.is_due.set(due > 0);
         if unwritten.abs_diff(self.published.get()) >= PUBLISHED_STEP {
             // A decrease wraps around.
-            let change = unwritten.wrapping_sub(self.published.replace(unwritten));
+            let change = unwritten.wrapping_sub(self.published.get());
+            self.published.set(unwritten);
             self.all.0.fetch_add(change, Ordering::Relaxed);
         }
     }
@@ -89,7 +91,6 @@ impl OwnUnwritten {
 
 impl Log {
     /// Makes [`Log::is_directory_stuck`] hold for any time, until the disk completes an operation.
-    #[doc(hidden)]
     pub fn declare_directory_stuck(&self) {
         let own = self.inner.directory.unwritten();
         own.declared_stuck_at.set(own.reactor.recent());

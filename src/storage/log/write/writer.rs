@@ -25,6 +25,8 @@ use crate::log::{BrokenRule, LogError};
 /// could pass them, so nothing could be deleted either.
 pub(in crate::log) const UNSEALED_SEGMENTS_MAX: usize = 4;
 
+/// A replica that catches up writes batches of this size only to their segment. A choice: less
+/// saves second writes, but pads more writes.
 const COPIED_SIZE_MIN: u64 = 64 << 10;
 
 type Offer = fn(&Rc<LogInner>, &Core, Range<u64>) -> Result<(), LogError>;
@@ -46,7 +48,8 @@ struct Write {
 
 /// Tells the scheduler of a batch that is now the last of the tail.
 pub(in crate::log) fn appended(log: &LogInner, size: u64, offsets: Range<Offset>) {
-    let (directory, before) = (&log.directory, log.ends().appended);
+    let directory = &log.directory;
+    let before = log.ends().appended;
     directory.schedule(|it| it.append(log.slot, size, offsets.end, log.reactor.recent()));
     // Replay could not tell a gap from a lost batch.
     let follows_gap = offsets.start != before.end;
@@ -72,45 +75,52 @@ pub(super) fn journal(log: &Rc<LogInner>, bytes: Range<u64>, offer: Offer) {
 /// Starts a log's next write, if it can have one.
 pub(super) fn write(log: &Rc<LogInner>) {
     let directory = &log.directory;
-    let unflushed_max = match directory.breaks(BrokenRule::IgnoresUnflushedLimit) {
-        true => 0,
-        false => log.checkpoint.unflushed_bytes_max(),
+    let unflushed_max = if directory.breaks(BrokenRule::IgnoresUnflushedLimit) {
+        0
+    } else {
+        log.checkpoint.unflushed_bytes_max()
     };
     let mut core = log.core.borrow_mut();
     let Some(write) = next_write(log, &core, unflushed_max) else {
         return directory.schedule(|it| it.blocked(log.slot, unflushed_max));
     };
-    let (Range { start, end }, segment) = (write.range.clone(), &write.segment);
+    let Range { start, end } = write.range.clone();
+    let segment = &write.segment;
     assert!(
         !segment.is_sealed() && !segment.is_dropped(),
         "the segment is in use"
     );
     assert_eq!(
         start,
-        segment.submitted_position.replace(end),
+        segment.submitted_position.get(),
         "writes leave no gap"
     );
+    segment.submitted_position.set(end);
     assert!(end <= segment.size.get() && end - align_down(start) <= WRITE_SIZE_MAX);
     let (buffer, last_end) = fill(log, &core, &write, directory.positions().is_some());
     core.partial_unit.clear();
-    if let size @ 1.. = (end % WRITE_UNIT as u64) as usize {
-        (core.partial_unit).extend_from_slice(&buffer.last_unit()[..size]);
+    let partial_size = (end % WRITE_UNIT as u64) as usize;
+    if partial_size > 0 {
+        (core.partial_unit).extend_from_slice(&buffer.last_unit()[..partial_size]);
     }
     drop(core);
-    let (size, work) = (end - start, work_of(log, write.bytes.clone()));
+    let size = end - start;
+    let work = work_of(log, write.bytes.clone());
     directory.schedule(|it| it.submitted(log.slot, size, last_end, unflushed_max));
     log.mean_write_size.update(|mean| match mean {
         0 => size,
         _ => mean - mean / 8 + size / 8,
     });
-    let (reactor, log) = (&log.reactor, Rc::clone(log));
-    reactor.spawn(carry_out(log, write, buffer, work)).detach();
+    let writing = carry_out(Rc::clone(log), write, buffer, work);
+    log.reactor.spawn(writing).detach();
 }
 
 fn next_write(log: &LogInner, core: &Core, unflushed_max: u64) -> Option<Write> {
-    let (directory, from) = (&log.directory, log.ends().submitted);
+    let directory = &log.directory;
+    let from = log.ends().submitted;
     let first = core.tail.batches_in(from..u64::MAX).next()?;
-    let (segment, start) = (&first.segment, first.position + from - first.bytes);
+    let segment = &first.segment;
+    let start = first.position + from - first.bytes;
     let file = segment.open_file()?;
     if is_sealing_behind(core, segment) || log.transactions.awaits_format.get() {
         return None;
@@ -150,15 +160,16 @@ fn fill(
     may_share: bool,
 ) -> (WriteBuffer, Option<Offset>) {
     let size = align_up(write.range.end) - align_down(write.range.start);
-    let (mut buffer, mut end) = (log.directory.write_buffer(size as usize), None);
+    let mut buffer = log.directory.write_buffer(size as usize);
+    let mut end = None;
     buffer.extend(&write.head);
     for batch in core.tail.batches_in(write.bytes.clone()) {
         let from = write.bytes.start.saturating_sub(batch.bytes) as usize;
         let to = batch.size().min((write.bytes.end - batch.bytes) as usize);
         batch.add_to(&mut buffer, from..to, may_share);
-        end = (to == batch.size())
-            .then_some(batch.last_offset + 1)
-            .or(end);
+        if to == batch.size() {
+            end = Some(batch.last_offset + 1);
+        }
     }
     let filled_size = write.range.end - align_down(write.range.start);
     assert_eq!(
@@ -193,8 +204,10 @@ pub(super) fn work_of(log: &LogInner, bytes: Range<u64>) -> Work {
 }
 
 async fn carry_out(log: Rc<LogInner>, write: Write, buffer: WriteBuffer, work: Work) {
-    let (directory, position) = (&log.directory, align_down(write.range.start));
-    let (metrics, events) = (directory.metrics(), directory.metrics().events());
+    let directory = &log.directory;
+    let position = align_down(write.range.start);
+    let metrics = directory.metrics();
+    let events = metrics.events();
     if write.is_durable {
         (directory.landmarks()).count_path(|| WritePath::DurableSegmentWrite);
         metrics.record(Distribution::FlushLogs, 1);
@@ -231,7 +244,9 @@ async fn carry_out(log: Rc<LogInner>, write: Write, buffer: WriteBuffer, work: W
 
 /// Records a successful write. It counts only as part of the prefix without gaps (rule 1).
 fn completed(log: &Rc<LogInner>, write: &Write) {
-    let (directory, segment, before) = (&log.directory, &write.segment, log.ends().written);
+    let directory = &log.directory;
+    let segment = &write.segment;
+    let before = log.ends().written;
     let mut core = log.core.borrow_mut();
     if !write.is_durable && !core.unflushed.iter().any(|it| Rc::ptr_eq(it, segment)) {
         core.unflushed.push(Rc::clone(segment));
@@ -243,8 +258,8 @@ fn completed(log: &Rc<LogInner>, write: &Write) {
     let written = log.ends().written;
     let mut charges = core.tail.written_to(written.bytes);
     if !log.replication.caches_tail.get() {
-        let count = std::mem::take(&mut charges).len();
-        core.tail.discard_before(written.end, count);
+        core.tail.discard_before(written.end, charges.len());
+        charges.clear();
     }
     let is_active = Rc::ptr_eq(core.active(), segment);
     drop(core);
