@@ -65,6 +65,7 @@ pub struct TopicResult {
 
 /// Which offset of a partition is asked for (ListOffsets).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum OffsetSpec {
     /// The log start offset.
     Earliest,
@@ -76,14 +77,19 @@ pub enum OffsetSpec {
     Timestamp(Timestamp),
     /// The offset of the record with the largest timestamp (KIP-734).
     MaxTimestamp,
+    /// The log start offset, or none while the leader has not read it from the remote store.
+    EarliestIfKnown,
+    /// The first offset on the leader's disk (KIP-405).
+    EarliestLocal,
 }
 
 impl OffsetSpec {
     fn on_wire(self) -> i64 {
         match self {
             OffsetSpec::Latest | OffsetSpec::LastStable => -1,
-            OffsetSpec::Earliest => -2,
+            OffsetSpec::Earliest | OffsetSpec::EarliestIfKnown => -2,
             OffsetSpec::MaxTimestamp => -3,
+            OffsetSpec::EarliestLocal => -4,
             OffsetSpec::Timestamp(timestamp) => timestamp,
         }
     }
@@ -92,33 +98,6 @@ impl OffsetSpec {
     fn isolation(self) -> Isolation {
         match self {
             OffsetSpec::LastStable => Isolation::ReadCommitted,
-            _ => Isolation::ReadUncommitted,
-        }
-    }
-}
-
-/// What ListOffsets looks up: an [`OffsetSpec`], or a bound of a tiered log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OffsetLookup {
-    Spec(OffsetSpec),
-    /// The log start offset, or none while the leader has not read it from the remote store.
-    EarliestIfKnown,
-    /// The first offset on the leader's disk (KIP-405).
-    EarliestLocal,
-}
-
-impl OffsetLookup {
-    fn on_wire(self) -> i64 {
-        match self {
-            OffsetLookup::Spec(spec) => spec.on_wire(),
-            OffsetLookup::EarliestIfKnown => OffsetSpec::Earliest.on_wire(),
-            OffsetLookup::EarliestLocal => -4,
-        }
-    }
-
-    fn isolation(self) -> Isolation {
-        match self {
-            OffsetLookup::Spec(spec) => spec.isolation(),
             _ => Isolation::ReadUncommitted,
         }
     }
@@ -263,19 +242,6 @@ impl Admin {
         topic: &str,
         specs: &[(PartitionIndex, OffsetSpec)],
     ) -> Result<Vec<Option<Offset>>, ClientError> {
-        let lookups = specs
-            .iter()
-            .map(|&(index, spec)| (index, OffsetLookup::Spec(spec)));
-        self.look_up_offsets(topic, &Vec::from_iter(lookups)).await
-    }
-
-    /// As [`Admin::list_offsets`], for any [`OffsetLookup`].
-    #[doc(hidden)]
-    pub async fn look_up_offsets(
-        &self,
-        topic: &str,
-        specs: &[(PartitionIndex, OffsetLookup)],
-    ) -> Result<Vec<Option<Offset>>, ClientError> {
         let last = specs.iter().map(|(partition, _)| *partition).max();
         // This is outside the retry loop because it retries by itself, and stops when that cannot
         // help.
@@ -308,7 +274,7 @@ impl Admin {
         leader: NodeId,
         isolation: Isolation,
         topic: &str,
-        specs: &[(PartitionIndex, OffsetLookup)],
+        specs: &[(PartitionIndex, OffsetSpec)],
         found: &mut BTreeMap<PartitionIndex, Offset>,
     ) -> Result<(), ClientError> {
         let connection = self.client.connection(leader).await?;
@@ -335,7 +301,7 @@ impl Admin {
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let index = partition.partition_index;
             if partition.error_code == KafkaErrorCode::OFFSET_NOT_AVAILABLE.code()
-                && specs.contains(&(index, OffsetLookup::EarliestIfKnown))
+                && specs.contains(&(index, OffsetSpec::EarliestIfKnown))
             {
                 continue;
             }

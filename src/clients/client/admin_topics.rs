@@ -30,6 +30,7 @@ pub struct LogDirView {
 
 /// A partition's log in a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ReplicaView {
     /// The size of its records, in bytes.
     pub size: u64,
@@ -37,6 +38,11 @@ pub struct ReplicaView {
     pub offset_lag: Offset,
     /// The log is being moved into this directory, and is not yet the partition's current log.
     pub is_future: bool,
+    /// The topic has tiered storage. Apache Kafka does not report this.
+    pub is_tiered: bool,
+    /// The size of the records in the remote store, in bytes. Only the leader reports it, once it
+    /// has read the manifest.
+    pub remote_size: Option<u64>,
 }
 
 impl Admin {
@@ -158,24 +164,6 @@ impl Admin {
         Ok(results.iter().map(log_dir_view).collect())
     }
 
-    /// As [`Admin::describe_log_dirs`]. Also returns the broker's partitions of tiered topics.
-    #[doc(hidden)]
-    pub async fn describe_local_and_remote_logs(
-        &self,
-        broker: NodeId,
-    ) -> Result<(Vec<LogDirView>, BTreeMap<TopicPartition, RemoteLog>), ClientError> {
-        let results = self.log_dirs(broker, true).await?;
-        let mut remote_logs = BTreeMap::new();
-        for topic in results.iter().flat_map(|it| &it.topics) {
-            remote_logs.extend(topic.partitions.iter().filter_map(|it| {
-                let log = RemoteLog::from_tags(&it.unknown_tagged_fields)?;
-                let name = topic.name.0.to_string();
-                Some((TopicPartition::new(name, it.partition_index), log))
-            }));
-        }
-        Ok((results.iter().map(log_dir_view).collect(), remote_logs))
-    }
-
     /// Returns whether all online log directories of a broker are cordoned.
     #[doc(hidden)]
     pub async fn is_cordoned(&self, broker: NodeId) -> Result<bool, ClientError> {
@@ -221,10 +209,13 @@ fn log_dir_view(result: &DescribeLogDirsResult) -> LogDirView {
         for partition in &topic.partitions {
             let name = topic.name.0.to_string();
             let of = TopicPartition::new(name, partition.partition_index);
+            let remote = RemoteLog::from_tags(&partition.unknown_tagged_fields);
             let replica = ReplicaView {
                 size: u64::try_from(partition.partition_size).unwrap_or(0),
                 offset_lag: partition.offset_lag,
                 is_future: partition.is_future_key,
+                is_tiered: remote.is_some(),
+                remote_size: remote.and_then(|it| it.size),
             };
             replicas.insert(of, replica);
         }

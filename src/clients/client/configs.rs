@@ -16,39 +16,26 @@ use super::error::ClientError;
 
 /// A resource that has settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum ConfigTarget {
     Topic(String),
     Broker(NodeId),
     /// The cluster-wide broker defaults.
     AllBrokers,
-}
-
-/// Anything that has settings. [`ConfigTarget`] is public and cannot grow.
-#[derive(Clone, Debug)]
-pub enum AnyTarget {
-    Base(ConfigTarget),
+    /// A group, which need not exist.
     Group(String),
 }
 
-impl AnyTarget {
+impl ConfigTarget {
     /// `ConfigResource.Type` of Kafka, and the name.
     fn on_wire(&self) -> (i8, StrBytes) {
         let (resource_type, name) = match self {
-            AnyTarget::Base(ConfigTarget::Topic(name)) => (2, name.clone()),
-            AnyTarget::Base(ConfigTarget::Broker(id)) => (4, id.to_string()),
-            AnyTarget::Base(ConfigTarget::AllBrokers) => (4, String::new()),
-            AnyTarget::Group(group_id) => (32, group_id.clone()),
+            ConfigTarget::Topic(name) => (2, name.clone()),
+            ConfigTarget::Broker(id) => (4, id.to_string()),
+            ConfigTarget::AllBrokers => (4, String::new()),
+            ConfigTarget::Group(group_id) => (32, group_id.clone()),
         };
         (resource_type, StrBytes::from_string(name))
-    }
-}
-
-impl std::fmt::Display for AnyTarget {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            AnyTarget::Base(target) => write!(f, "{target}"),
-            AnyTarget::Group(group_id) => write!(f, "group `{group_id}`"),
-        }
     }
 }
 
@@ -58,6 +45,7 @@ impl std::fmt::Display for ConfigTarget {
             ConfigTarget::Topic(name) => write!(f, "topic `{name}`"),
             ConfigTarget::Broker(id) => write!(f, "broker {id}"),
             ConfigTarget::AllBrokers => write!(f, "all brokers"),
+            ConfigTarget::Group(group_id) => write!(f, "group `{group_id}`"),
         }
     }
 }
@@ -110,32 +98,21 @@ impl ConfigEdit {
 }
 
 impl Admin {
-    /// Returns the settings of a topic or broker, sorted by name. `names` selects keys, and `None`
-    /// selects all.
-    pub async fn describe_configs(
-        &self,
-        target: &ConfigTarget,
-        names: Option<&[&str]>,
-    ) -> Result<Vec<ConfigEntry>, ClientError> {
-        let target = AnyTarget::Base(target.clone());
-        self.describe_any_configs(&target, names).await
-    }
-
-    /// Returns the settings of a group, by name; `names` selects some, `None` all. A value that is
-    /// set on the group has no [`ConfigEntry::source`].
+    /// Calls [`Admin::describe_configs`] for a group.
     pub async fn describe_group_configs(
         &self,
         group_id: &str,
         names: Option<&[&str]>,
     ) -> Result<Vec<ConfigEntry>, ClientError> {
-        let target = AnyTarget::Group(group_id.to_owned());
-        self.describe_any_configs(&target, names).await
+        let target = ConfigTarget::Group(group_id.to_owned());
+        self.describe_configs(&target, names).await
     }
 
-    #[doc(hidden)]
-    pub async fn describe_any_configs(
+    /// Returns the settings of a resource, sorted by name. `names` selects keys, and `None` selects
+    /// all. A value that is set on a group has no [`ConfigEntry::source`].
+    pub async fn describe_configs(
         &self,
-        target: &AnyTarget,
+        target: &ConfigTarget,
         names: Option<&[&str]>,
     ) -> Result<Vec<ConfigEntry>, ClientError> {
         let (resource_type, name) = target.on_wire();
@@ -172,32 +149,21 @@ impl Admin {
         Ok(entries)
     }
 
-    /// Changes settings of a topic or broker atomically: after an error, none has changed.
-    pub async fn alter_configs(
-        &self,
-        target: &ConfigTarget,
-        edits: &[(String, ConfigEdit)],
-        validate_only: bool,
-    ) -> Result<(), ClientError> {
-        let target = AnyTarget::Base(target.clone());
-        self.alter_any_configs(&target, edits, validate_only).await
-    }
-
-    /// Changes settings of a group, which need not exist. Either all edits apply or none does.
+    /// Calls [`Admin::alter_configs`] for a group.
     pub async fn alter_group_configs(
         &self,
         group_id: &str,
         edits: &[(String, ConfigEdit)],
         validate_only: bool,
     ) -> Result<(), ClientError> {
-        let target = AnyTarget::Group(group_id.to_owned());
-        self.alter_any_configs(&target, edits, validate_only).await
+        let target = ConfigTarget::Group(group_id.to_owned());
+        self.alter_configs(&target, edits, validate_only).await
     }
 
-    #[doc(hidden)]
-    pub async fn alter_any_configs(
+    /// Changes settings of a resource atomically: after an error, none has changed.
+    pub async fn alter_configs(
         &self,
-        target: &AnyTarget,
+        target: &ConfigTarget,
         edits: &[(String, ConfigEdit)],
         validate_only: bool,
     ) -> Result<(), ClientError> {
@@ -232,9 +198,9 @@ impl Admin {
     }
 
     /// Only a broker itself can serve its own settings; any broker serves the other resources.
-    async fn connection_for(&self, target: &AnyTarget) -> Result<Connection, ClientError> {
+    async fn connection_for(&self, target: &ConfigTarget) -> Result<Connection, ClientError> {
         match target {
-            AnyTarget::Base(ConfigTarget::Broker(id)) => self.client.connection(*id).await,
+            ConfigTarget::Broker(id) => self.client.connection(*id).await,
             _ => self.controller().await,
         }
     }

@@ -60,7 +60,6 @@ mod tests;
 mod throttle;
 mod transaction_admin;
 
-pub use admin::OffsetLookup;
 pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
 pub use admin_cluster::{BrokerFlags, COPY_HOLD_TAG, DEGRADED_TAG, IMPAIRED_TAG, OWNER_SHARD_TAG};
 pub use admin_cluster::{BrokerView, QuorumMember, QuorumView};
@@ -73,7 +72,6 @@ pub use admin_security::*;
 pub use admin_topics::{LogDirView, ReplicaView};
 pub use backoff::Backoff;
 pub use cluster_view::{BrokerAddress, ClusterView, PartitionView, TopicView};
-pub use configs::AnyTarget;
 pub use configs::{ConfigEdit, ConfigEntry, ConfigSynonym, ConfigTarget};
 pub use connection::Connection;
 pub use consumer::{

@@ -4,9 +4,7 @@ use std::io::Write;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use ringlog_clients::client::{
-    Admin, AnyTarget, ClientRole, ConfigEdit, ConfigEntry, ConfigTarget,
-};
+use ringlog_clients::client::{Admin, ClientRole, ConfigEdit, ConfigEntry, ConfigTarget};
 use ringlog_settings::config::ConfigSource;
 use serde_json::{Value, json};
 
@@ -109,11 +107,11 @@ fn parse_broker(text: &str) -> Result<ConfigTarget, String> {
 }
 
 impl TargetArgs {
-    fn target(&self) -> AnyTarget {
+    fn target(&self) -> ConfigTarget {
         match (&self.topic, &self.broker, &self.group) {
-            (Some(topic), ..) => AnyTarget::Base(ConfigTarget::Topic(topic.clone())),
-            (_, Some(broker), _) => AnyTarget::Base(broker.clone()),
-            (.., Some(group)) => AnyTarget::Group(group.clone()),
+            (Some(topic), ..) => ConfigTarget::Topic(topic.clone()),
+            (_, Some(broker), _) => broker.clone(),
+            (.., Some(group)) => ConfigTarget::Group(group.clone()),
             (None, None, None) => unreachable!("clap wants one of them"),
         }
     }
@@ -153,7 +151,7 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
     let keys: Vec<&str> = args.keys.iter().map(String::as_str).collect();
     let asked = (!keys.is_empty()).then_some(&keys[..]);
     let target = args.target.target();
-    let mut entries = admin.describe_any_configs(&target, asked).await?;
+    let mut entries = admin.describe_configs(&target, asked).await?;
     for key in &keys {
         if !entries.iter().any(|entry| entry.name == *key) {
             bail!("{target} has no key `{key}`; list the keys with --all");
@@ -172,7 +170,7 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
 }
 
 /// Formats `key=value`, its source and its other synonyms.
-fn line(target: &AnyTarget, entry: &ConfigEntry) -> String {
+fn line(target: &ConfigTarget, entry: &ConfigEntry) -> String {
     let value = entry.value.as_deref().unwrap_or(match entry.is_sensitive {
         true => "(hidden)",
         false => "(not set)",
@@ -192,21 +190,21 @@ fn line(target: &AnyTarget, entry: &ConfigEntry) -> String {
     });
     let others: Vec<_> = others.collect();
     // Scripts rely on the two columns of a group's line.
-    if !others.is_empty() && !matches!(target, AnyTarget::Group(_)) {
+    if !others.is_empty() && !matches!(target, ConfigTarget::Group(_)) {
         line.push_str(&format!("\t(overrides {})", others.join(", ")));
     }
     line
 }
 
-fn source_name(target: &AnyTarget, source: Option<ConfigSource>) -> &'static str {
+fn source_name(target: &ConfigTarget, source: Option<ConfigSource>) -> &'static str {
     let otherwise = match target {
-        AnyTarget::Group(_) => "DYNAMIC_GROUP_CONFIG",
-        AnyTarget::Base(_) => "UNKNOWN",
+        ConfigTarget::Group(_) => "DYNAMIC_GROUP_CONFIG",
+        _ => "UNKNOWN",
     };
     source.map_or(otherwise, ConfigSource::name)
 }
 
-fn entry_json(target: &AnyTarget, entry: &ConfigEntry) -> Value {
+fn entry_json(target: &ConfigTarget, entry: &ConfigEntry) -> Value {
     let synonyms = entry.synonyms.iter().map(|synonym| {
         json!({
             "name": synonym.name,
@@ -230,11 +228,11 @@ impl EditArgs {
     pub(super) async fn apply(
         &self,
         admin: &Admin,
-        target: &AnyTarget,
+        target: &ConfigTarget,
         out: &mut Output,
     ) -> Result<()> {
         let edits = self.edits()?;
-        let done = admin.alter_any_configs(target, &edits, self.validate_only);
+        let done = admin.alter_configs(target, &edits, self.validate_only);
         done.await?;
         if self.json {
             let changes = edits.iter().map(edit_json).collect::<Vec<_>>();

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use ringlog_base::types::{KafkaErrorCode, TopicId};
 use ringlog_clients::client::{
-    Admin, AnyTarget, ClientError, ClientRole, ConfigTarget, NewTopic, TopicResult,
+    Admin, ClientError, ClientRole, ConfigTarget, NewTopic, TopicResult,
 };
 
 use self::delete_records::DeleteRecordsArgs;
@@ -204,9 +204,7 @@ async fn act(session: &Session, action: &Action) -> Result<()> {
         }
         Action::Alter(args) => {
             let target = ConfigTarget::Topic(args.topic.clone());
-            args.edits
-                .apply(&admin, &AnyTarget::Base(target), &mut out)
-                .await?;
+            args.edits.apply(&admin, &target, &mut out).await?;
         }
         Action::Delete(args) => delete(&admin, args).await?,
         Action::DeleteRecords(args) => delete_records::run(&admin, args, &mut out).await?,

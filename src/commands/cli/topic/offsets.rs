@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use ringlog_base::types::{KafkaErrorCode, Offset, PartitionIndex};
-use ringlog_clients::client::{
-    Admin, ClientError, ConfigTarget, OffsetLookup, OffsetSpec, TopicView,
-};
+use ringlog_clients::client::{Admin, ClientError, ConfigTarget, OffsetSpec, TopicView};
 
 const TIERING_KEY: &str = "remote.storage.enable";
 
@@ -40,16 +38,16 @@ impl Offsets {
         }
         let look_up = async |lookup| {
             let lookups = Vec::from_iter(online.iter().map(|&index| (index, lookup)));
-            admin.look_up_offsets(&topic.name, &lookups).await
+            admin.list_offsets(&topic.name, &lookups).await
         };
         let (starts, local_starts) = if is_tiered {
-            let starts = look_up(OffsetLookup::EarliestIfKnown).await?;
-            (starts, look_up(OffsetLookup::EarliestLocal).await?)
+            let starts = look_up(OffsetSpec::EarliestIfKnown).await?;
+            (starts, look_up(OffsetSpec::EarliestLocal).await?)
         } else {
-            let starts = look_up(OffsetLookup::Spec(OffsetSpec::Earliest)).await?;
+            let starts = look_up(OffsetSpec::Earliest).await?;
             (starts, vec![None; online.len()])
         };
-        let ends = look_up(OffsetLookup::Spec(OffsetSpec::Latest)).await?;
+        let ends = look_up(OffsetSpec::Latest).await?;
         for (index, &partition) in online.iter().enumerate() {
             let range = OffsetRange {
                 log_start_offset: starts[index],

@@ -26,14 +26,15 @@ impl Sizes {
     pub(in crate::cli) async fn ask(admin: &Admin) -> Result<Sizes, ClientError> {
         let mut sizes = Sizes::default();
         for &broker in admin.describe_cluster().await?.brokers.keys() {
-            let (log_dirs, remote_logs) = match admin.describe_local_and_remote_logs(broker).await {
+            let log_dirs = match admin.describe_log_dirs(broker).await {
                 // The broker has been fenced since it was listed.
                 Err(ClientError::UnknownBroker(_)) => continue,
                 described => described?,
             };
-            for (partition, log) in remote_logs {
-                let size = sizes.remote.entry(partition).or_default();
-                *size = size.or(log.size);
+            let replicas = log_dirs.iter().flat_map(|log_dir| &log_dir.replicas);
+            for (partition, replica) in replicas.filter(|(_, replica)| replica.is_tiered) {
+                let size = sizes.remote.entry(partition.clone()).or_default();
+                *size = size.or(replica.remote_size);
             }
             for log_dir in log_dirs {
                 let path = log_dir.path;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use ringlog_base::types::{KafkaErrorCode, Offset, TopicId};
-use ringlog_clients::client::{Admin, ClientProperties, ClientRole, ConfigTarget, OffsetLookup};
+use ringlog_clients::client::{Admin, ClientProperties, ClientRole, ConfigTarget, OffsetSpec};
 use ringlog_settings::config::{RESTORED_FROM, StoreLocation};
 use ringlog_storage::remote::catalog::StoredTopic;
 use serde_json::json;
@@ -140,10 +140,10 @@ async fn create(admin: &Admin, plan: &Plan, validate_only: bool) -> Result<()> {
 async fn wait_for_starts(session: &Session, admin: &Admin, plan: &Plan) -> Result<Vec<Offset>> {
     let lookups = plan
         .partitions()
-        .map(|it| (it, OffsetLookup::EarliestIfKnown));
+        .map(|it| (it, OffsetSpec::EarliestIfKnown));
     let (lookups, deadline) = (Vec::from_iter(lookups), Instant::now() + READY_TIMEOUT);
     loop {
-        let starts = admin.look_up_offsets(&plan.topic.name, &lookups).await?;
+        let starts = admin.list_offsets(&plan.topic.name, &lookups).await?;
         let missing_count = starts.iter().filter(|start| start.is_none()).count();
         if missing_count == 0 {
             return Ok(starts.into_iter().flatten().collect());
