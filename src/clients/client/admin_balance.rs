@@ -15,6 +15,7 @@ use super::error::ClientError;
 impl Admin {
     /// Returns the brokers' load and the controller's plan. It is `None` for a single node, for
     /// Apache Kafka, and if the broker or the controller runs a release before 0.4.0.
+    #[doc(hidden)]
     pub async fn describe_balance(&self) -> Result<Option<BalanceView>, ClientError> {
         let request = &ListPartitionReassignmentsRequest::default()
             .with_topics(Some(Vec::new()))

@@ -28,6 +28,7 @@ pub enum MirrorPromotion {
 
 impl Admin {
     /// Returns all mirrors by name. It is `None` for Apache Kafka and releases before 0.4.0.
+    #[doc(hidden)]
     pub async fn describe_mirrors(&self) -> Result<Option<Vec<MirrorView>>, ClientError> {
         self.query_mirrors(MirrorQuery::Describe).await
     }
@@ -66,6 +67,7 @@ impl Admin {
 
     /// Creates a mirror; the source must be reachable. If the mirror exists with the same source
     /// cluster, this replaces its options.
+    #[doc(hidden)]
     pub async fn create_mirror(&self, name: &str, spec: &MirrorSpec) -> Result<(), ClientError> {
         let spec = spec.clone();
         let action = if spec.needs_upgrade() {

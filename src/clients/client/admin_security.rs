@@ -2,10 +2,10 @@
 //!
 //! A change returns when the controller has committed it. Brokers apply it shortly afterwards.
 
+mod acl_enums;
 mod acl_types;
 mod acls;
 mod quotas;
-mod released;
 mod scram;
 
 use ringlog_base::protocol::StrBytes;

@@ -280,6 +280,7 @@ impl Connection {
 
     /// Returns the newest version of `api` that both sides support and that is at most `max`.
     /// The types in [`messages`](ringlog_base::protocol::messages) can encode it.
+    #[doc(hidden)]
     pub fn version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
         self.common_version(api, max.min(api.row().decoded.max))
     }
@@ -310,6 +311,7 @@ impl Connection {
 
     /// Sends a request and waits for its response, within `request.timeout.ms`. Waits for a free
     /// slot first when `max.in.flight.requests.per.connection` are under way.
+    #[doc(hidden)]
     pub async fn call<R: Request>(
         &self,
         version: i16,
@@ -320,6 +322,7 @@ impl Connection {
     }
 
     /// As [`Connection::call`], with a deadline of its own: for long polls.
+    #[doc(hidden)]
     pub async fn call_within<R: Request>(
         &self,
         version: i16,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-pub use super::released::{AclOperation, AclPatternType, AclPermission, AclResourceType};
+pub use super::acl_enums::{AclOperation, AclPatternType, AclPermission, AclResourceType};
 
 /// The resources that an ACL applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,4 +1,4 @@
-//! The released ACL enums. They take their codes and names from those in `types`, and add the
+//! The client's ACL enums. They take their codes and names from those in `types`, and add the
 //! values that no stored ACL has.
 
 use std::fmt;
