@@ -81,12 +81,10 @@ pub(crate) fn options(
     properties: &ClientProperties,
     role: ClientRole,
 ) -> Result<(ClientOptions, ClientSecurity)> {
-    let defaults = ClientOptions {
-        client_id: "ringlog-bench".to_owned(),
-        api_timeout: API_TIMEOUT,
-        allow_auto_create_topics: false,
-        ..ClientOptions::default()
-    };
+    let mut defaults = ClientOptions::default();
+    defaults.client_id = "ringlog-bench".to_owned();
+    defaults.api_timeout = API_TIMEOUT;
+    defaults.allow_auto_create_topics = false;
     Ok(properties.connection_options(role, defaults)?)
 }
 

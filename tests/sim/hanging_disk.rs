@@ -324,10 +324,8 @@ fn who_writes_to_both_disks_is_acknowledged_by_the_one_that_works() {
 
 /// A client of its own, which waits for answers as long as the disk hangs.
 async fn admin(reactor: &Reactor) -> Admin {
-    let options = ClientOptions {
-        request_timeout: 2 * HANGS_FOR,
-        ..ClientOptions::new("127.0.0.1:9092")
-    };
+    let mut options = ClientOptions::new("127.0.0.1:9092");
+    options.request_timeout = 2 * HANGS_FOR;
     Admin::new(
         &ringlog::client::Client::connect(reactor, options)
             .await

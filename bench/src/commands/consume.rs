@@ -272,11 +272,9 @@ async fn read(reactor: &Reactor, plan: &ReaderPlan) -> Result<Faults> {
     let own: Vec<i32> = own.step_by(reactor.shard_count()).collect();
     let mut unfinished = bounds(&client, &reading.topic, &own).await?;
     let own = Vec::from_iter(own.iter().map(|it| it.unsigned_abs()));
-    let defaults = FetchOptions {
-        // Retention can overtake the reader.
-        reset: OffsetReset::Nearest,
-        ..FetchOptions::default()
-    };
+    let mut defaults = FetchOptions::default();
+    // Retention can overtake the reader.
+    defaults.reset = OffsetReset::Nearest;
     let fetcher = Fetcher::new(&client, plan.properties.fetch_options(defaults)?);
     let mut reader = Reader {
         log: reading.retained_at_start(&client, &own).await,

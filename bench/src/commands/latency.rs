@@ -70,10 +70,9 @@ pub(crate) fn run(args: &LatencyArgs) -> Result<()> {
 }
 
 fn producer_options(properties: &ClientProperties) -> Result<ProducerOptions> {
-    Ok(properties.producer_options(ProducerOptions {
-        linger: Duration::ZERO,
-        ..ProducerOptions::default()
-    })?)
+    let mut defaults = ProducerOptions::default();
+    defaults.linger = Duration::ZERO;
+    Ok(properties.producer_options(defaults)?)
 }
 
 fn run_embedded(

@@ -298,10 +298,9 @@ fn each_due<T: Copy>(due: &mut VecDeque<(T, u64)>, mut count: u64, mut take: imp
 
 /// Applies the client properties to the defaults of `bench produce`.
 pub(crate) fn options(properties: &ClientProperties) -> Result<ProducerOptions> {
-    let builder = properties.producer_builder(ProducerOptions {
-        batch_size: DEFAULT_BATCH_SIZE,
-        ..ProducerOptions::default()
-    })?;
+    let mut defaults = ProducerOptions::default();
+    defaults.batch_size = DEFAULT_BATCH_SIZE;
+    let builder = properties.producer_builder(defaults)?;
     Ok(builder.options().clone())
 }
 
@@ -381,10 +380,8 @@ async fn start_producer(
     index: usize,
     tally: Rc<RefCell<Tally>>,
 ) -> Result<Producer> {
-    let options = ProducerOptions {
-        on_batch: Some(Rc::new(move |report| tally.borrow_mut().batch(report))),
-        ..options(properties)?
-    };
+    let mut options = options(properties)?;
+    options.on_batch = Some(Rc::new(move |report| tally.borrow_mut().batch(report)));
     let mut builder = properties.producer_builder(options)?;
     let is_transactional = plan.transaction_size_of(index).is_some();
     if is_transactional {

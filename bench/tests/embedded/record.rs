@@ -80,11 +80,9 @@ fn a_recording_counts_the_load_and_names_topics_only_on_request() {
 
 /// Writes to `now` and, with timestamps of three days ago, to `backfill`, until `is_done` is set.
 async fn write_two_topics(reactor: Reactor, address: String, is_done: Arc<AtomicBool>) {
-    let options = ClientOptions {
-        bootstrap_servers: vec![address],
-        allow_auto_create_topics: true,
-        ..ClientOptions::default()
-    };
+    let mut options = ClientOptions::default();
+    options.bootstrap_servers = vec![address];
+    options.allow_auto_create_topics = true;
     let client = Client::connect(&reactor, options).await.unwrap();
     let producer = Producer::new(&client, ProducerOptions::default()).unwrap();
     let deadline = reactor.now() + Duration::from_secs(120);

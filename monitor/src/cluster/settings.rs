@@ -41,13 +41,11 @@ fn load(config: &ClusterConfig) -> Result<ClientSettings> {
     for warning in properties.check()? {
         tracing::warn!("cluster `{}`: {warning}", config.name);
     }
-    let defaults = ClientOptions {
-        client_id: "ringlog-monitor".to_owned(),
-        connect_timeout: CONNECT_TIMEOUT,
-        request_timeout: REQUEST_TIMEOUT,
-        api_timeout: REQUEST_TIMEOUT,
-        ..ClientOptions::new(&servers.join(","))
-    };
+    let mut defaults = ClientOptions::new(&servers.join(","));
+    defaults.client_id = "ringlog-monitor".to_owned();
+    defaults.connect_timeout = CONNECT_TIMEOUT;
+    defaults.request_timeout = REQUEST_TIMEOUT;
+    defaults.api_timeout = REQUEST_TIMEOUT;
     let (mut options, security) = properties.connection_options(ClientRole::Admin, defaults)?;
     options.allow_auto_create_topics = false;
     for server in &options.bootstrap_servers {

@@ -57,6 +57,7 @@ pub struct NewTopic {
 
 /// The result for one topic of a call.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct TopicResult {
     pub name: String,
     /// The topic's ID, if the broker returns it.

@@ -11,6 +11,7 @@ use super::error::ClientError;
 
 /// A producer's state on a partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ProducerView {
     pub producer_id: i64,
     pub producer_epoch: i32,

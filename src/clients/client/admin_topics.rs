@@ -17,6 +17,7 @@ use super::error::ClientError;
 
 /// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct LogDirView {
     pub path: String,
     /// KAFKA_STORAGE_ERROR when it is offline; then nothing else is known of it.

@@ -72,6 +72,7 @@ impl fmt::Display for BrokerAddress {
 
 /// The cluster as of the last refresh: all brokers, and the topics that were asked for.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
 pub struct ClusterView {
     pub cluster_id: Option<String>,
     pub controller_id: Option<NodeId>,
@@ -146,6 +147,7 @@ impl ClusterView {
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct TopicView {
     pub name: Arc<str>,
     /// [`TopicId::ZERO`] from a broker older than Metadata version 10.
@@ -159,6 +161,7 @@ pub struct TopicView {
 
 /// A partition.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct PartitionView {
     pub partition: PartitionIndex,
     pub error: KafkaErrorCode,

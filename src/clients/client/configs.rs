@@ -52,6 +52,7 @@ impl std::fmt::Display for ConfigTarget {
 
 /// A key as a broker describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ConfigEntry {
     pub name: String,
     /// `None`: not set, or never shown.
@@ -67,6 +68,7 @@ pub struct ConfigEntry {
 
 /// The value that one source gives to one key name.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ConfigSynonym {
     pub name: String,
     pub value: Option<String>,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 /// Options of a [`Client`](super::Client) and the connections that it opens.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct ClientOptions {
     /// `bootstrap.servers`: `host:port` each, tried in order.
     pub bootstrap_servers: Vec<String>,

@@ -305,7 +305,7 @@ impl ClientProperties {
 
     /// Applies the producer properties to `defaults`. As in Kafka, `acks` other than `all` turns
     /// idempotence off unless `enable.idempotence` is set. [`ClientProperties::producer_builder`]
-    /// also applies the properties that [`ProducerOptions`] has no field for. This method
+    /// also applies the properties that only a builder can set. This method
     /// rejects `transactional.id`, because ignoring it would silently disable transactions.
     pub fn producer_options(
         &self,

@@ -231,18 +231,17 @@ async fn consume(
     let now = session.reactor.wall_clock();
     let start = args.offset.or(properties.start_offset(now).map(Start::At));
     let start = start.unwrap_or(Start::At(StartOffset::Earliest));
-    let options = properties.fetch_options(FetchOptions {
-        // Unless an exact offset was requested, continue if retention has deleted the position.
-        reset: match start {
-            Start::At(StartOffset::Offset(_)) => OffsetReset::Error,
-            _ => OffsetReset::Nearest,
-        },
-        // Otherwise the end of an offline partition would never be reached.
-        refusal_timeout: args
-            .exit_at_end
-            .then(|| session.client.options().api_timeout),
-        ..FetchOptions::default()
-    })?;
+    let mut defaults = FetchOptions::default();
+    // Unless an exact offset was requested, continue if retention has deleted the position.
+    defaults.reset = match start {
+        Start::At(StartOffset::Offset(_)) => OffsetReset::Error,
+        _ => OffsetReset::Nearest,
+    };
+    // Otherwise the end of an offline partition would never be reached.
+    defaults.refusal_timeout = args
+        .exit_at_end
+        .then(|| session.client.options().api_timeout);
+    let options = properties.fetch_options(defaults)?;
     let isolation = options.isolation;
     let fetcher = Fetcher::new(&session.client, options);
     let mut failures = Failures {

@@ -124,11 +124,10 @@ pub(super) async fn produce(
 ) -> Result<()> {
     let deliveries = Rc::new(RefCell::new(Deliveries::default()));
     let counted = Rc::clone(&deliveries);
-    let builder = properties.producer_builder(ProducerOptions {
-        batch_size: DEFAULT_BATCH_SIZE,
-        on_batch: Some(Rc::new(move |batch| counted.borrow_mut().count(batch))),
-        ..ProducerOptions::default()
-    })?;
+    let mut defaults = ProducerOptions::default();
+    defaults.batch_size = DEFAULT_BATCH_SIZE;
+    defaults.on_batch = Some(Rc::new(move |batch| counted.borrow_mut().count(batch)));
+    let builder = properties.producer_builder(defaults)?;
     let delivery_timeout = builder.options().delivery_timeout;
     let record_size_max = builder.options().request_size_max;
     let producer = builder.build(&session.client)?;

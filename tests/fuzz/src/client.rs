@@ -66,11 +66,9 @@ pub(crate) fn run(data: &[u8]) {
             }
         };
         reactor.spawn(accept).detach();
-        let options = ClientOptions {
-            request_timeout: Duration::from_secs(1),
-            api_timeout: Duration::from_secs(3),
-            ..ClientOptions::new(ADDRESS)
-        };
+        let mut options = ClientOptions::new(ADDRESS);
+        options.request_timeout = Duration::from_secs(1);
+        options.api_timeout = Duration::from_secs(3);
         let Ok(client) = Client::connect(&reactor, options).await else {
             return;
         };
@@ -87,11 +85,9 @@ pub(crate) fn run(data: &[u8]) {
 
 /// Reads a few answers, every record of them.
 async fn fetch(client: &Client) {
-    let options = FetchOptions {
-        reset: OffsetReset::Earliest,
-        max_wait: Duration::from_millis(10),
-        ..FetchOptions::default()
-    };
+    let mut options = FetchOptions::default();
+    options.reset = OffsetReset::Earliest;
+    options.max_wait = Duration::from_millis(10);
     let fetcher = Fetcher::new(client, options);
     for (partition, start) in [(0, StartOffset::Offset(3)), (1, StartOffset::Earliest)] {
         let _ = fetcher.assign(TOPIC, partition, start).await;

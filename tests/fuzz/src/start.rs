@@ -144,11 +144,9 @@ fn start(sim: &Simulation) -> Broker {
 
 /// Asks for everything, and reads it.
 async fn look(reactor: &Reactor) -> Ends {
-    let options = ClientOptions {
-        request_timeout: Duration::from_secs(1),
-        api_timeout: Duration::from_secs(3),
-        ..ClientOptions::new(ADDRESS)
-    };
+    let mut options = ClientOptions::new(ADDRESS);
+    options.request_timeout = Duration::from_secs(1);
+    options.api_timeout = Duration::from_secs(3);
     let client = Client::connect(reactor, options).await.expect("it listens");
     let topics = Admin::new(&client).describe_topics(None).await;
     let mut ends = Ends::new();
@@ -187,11 +185,9 @@ async fn look_at(
 
 /// Reads from the start to the end, or to the first error.
 async fn read(client: &Client, topic: &TopicView, index: PartitionIndex, end: Offset) {
-    let options = FetchOptions {
-        reset: OffsetReset::Earliest,
-        max_wait: Duration::from_millis(10),
-        ..FetchOptions::default()
-    };
+    let mut options = FetchOptions::default();
+    options.reset = OffsetReset::Earliest;
+    options.max_wait = Duration::from_millis(10);
     let fetcher = Fetcher::new(client, options);
     let assigned = fetcher.assign(&topic.name, index, StartOffset::Earliest);
     if assigned.await.is_err() {

@@ -173,10 +173,8 @@ fn a_position_out_of_range_follows_the_reset_policy() {
 #[test]
 fn a_recreated_topic_is_read_from_its_beginning() {
     with_broker(&[], async |client| {
-        let options = ClientOptions {
-            allow_auto_create_topics: false,
-            ..client.options().clone()
-        };
+        let mut options = client.options().clone();
+        options.allow_auto_create_topics = false;
         let connect = async || {
             Client::connect(client.reactor(), options.clone())
                 .await
@@ -214,10 +212,8 @@ fn a_paused_partition_does_not_hold_up_the_others() {
 fn an_invalid_record_stops_deserialization_until_it_is_skipped() {
     with_broker(&[], async |client| {
         let topic = new_topic(&client, 1).await;
-        let options = ProducerOptions {
-            compression: Codec::Zstd.into(),
-            ..ProducerOptions::default()
-        };
+        let mut options = ProducerOptions::default();
+        options.compression = Codec::Zstd.into();
         let producer = Producer::new(&client, options).unwrap();
         let writer = TypedProducer::new(&producer, &topic, StringSerde, BytesSerde);
         let writer = writer.await.unwrap();

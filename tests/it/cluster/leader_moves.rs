@@ -170,12 +170,10 @@ fn the_producer_follows_a_new_leader_without_its_backoff() {
     cluster.produce(&topic, 0, &batch(&["x"]));
     with_client(cluster.address(1), async move |first: Client| {
         let never = Duration::from_secs(3600);
-        let options = ClientOptions {
-            retry_backoff: never,
-            retry_backoff_max: never,
-            metadata_max_age: never,
-            ..first.options().clone()
-        };
+        let mut options = first.options().clone();
+        options.retry_backoff = never;
+        options.retry_backoff_max = never;
+        options.metadata_max_age = never;
         let client = Client::connect(first.reactor(), options).await.unwrap();
         let producer = Producer::new(&client, ProducerOptions::default()).unwrap();
         let writer = producer.topic("t").await.unwrap();

@@ -51,10 +51,8 @@ pub(crate) fn with_client(
     let thread = io::start(options, move |reactor| {
         let body = body.clone();
         async move {
-            let options = ClientOptions {
-                metadata_max_age: Duration::from_millis(100),
-                ..ClientOptions::new(&address.to_string())
-            };
+            let mut options = ClientOptions::new(&address.to_string());
+            options.metadata_max_age = Duration::from_millis(100);
             let client = Client::connect(&reactor, options).await.unwrap();
             reactor.timeout(2 * DEADLINE, body(client)).await
         }

@@ -65,10 +65,8 @@ pub(super) async fn run(cluster: &Cluster, args: &CompactionArgs, topic: &str) -
     // The active segment is not cleaned, and batch headers do not shrink.
     let cleaned_size = full_size / 2 + segment_size / 2 + full_size / 50;
 
-    let options = ProducerOptions {
-        linger: Duration::ZERO,
-        ..ProducerOptions::default()
-    };
+    let mut options = ProducerOptions::default();
+    options.linger = Duration::ZERO;
     let producer = Producer::new(&client, options)?;
     let latencies = Rc::new(RefCell::new(LatencyLog::new()));
     let sender = producer.topic(topic).await?;
@@ -133,10 +131,8 @@ async fn fill(
         created.result?;
     }
     client.created_topic(topic).await?;
-    let options = ProducerOptions {
-        batch_size: 256 << 10,
-        ..ProducerOptions::default()
-    };
+    let mut options = ProducerOptions::default();
+    options.batch_size = 256 << 10;
     let producer = Producer::new(client, options)?;
     let sender = producer.topic(topic).await?;
     let mut payload = PayloadWriter::new(std::process::id(), 0, RECORD_SIZE);

@@ -97,15 +97,13 @@ impl Reading<'_> {
 
     fn options(&self) -> Result<FetchOptions> {
         let size = self.bytes_per_s.min(FETCH_SIZE_MAX);
-        let options = self.properties.fetch_options(FetchOptions::default())?;
-        Ok(FetchOptions {
-            max_bytes: options.max_bytes.min(size as i32),
-            buffered_size_max: size as usize,
-            // Aborted records loaded the broker too.
-            isolation: Isolation::ReadUncommitted,
-            reset: OffsetReset::Error,
-            ..options
-        })
+        let mut options = self.properties.fetch_options(FetchOptions::default())?;
+        options.max_bytes = options.max_bytes.min(size as i32);
+        options.buffered_size_max = size as usize;
+        // Aborted records loaded the broker too.
+        options.isolation = Isolation::ReadUncommitted;
+        options.reset = OffsetReset::Error;
+        Ok(options)
     }
 
     async fn next(&self, fetcher: &Fetcher) -> Result<FetchedPartition> {

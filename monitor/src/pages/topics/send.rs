@@ -162,11 +162,9 @@ async fn produce(
     // A new client has current metadata, so keys go where other producers send them.
     let (options, security) = (shared.options().clone(), shared.security().clone());
     let client = Client::with_security(shared.reactor(), options, security).await?;
-    let options = ProducerOptions {
-        delivery_timeout: DELIVERY_TIMEOUT,
-        request_size_max: TOTAL_BYTES_MAX,
-        ..ProducerOptions::default()
-    };
+    let mut options = ProducerOptions::default();
+    options.delivery_timeout = DELIVERY_TIMEOUT;
+    options.request_size_max = TOTAL_BYTES_MAX;
     let producer = Producer::new(&client, options)?;
     let topic = producer.topic(topic).await?;
     let headers = outgoing.headers.iter().map(|(key, value)| Header {

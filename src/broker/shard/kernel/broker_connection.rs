@@ -59,12 +59,10 @@ impl Core {
             host: endpoint.host.to_string(),
             port: endpoint.port,
         };
-        let options = ClientOptions {
-            client_id: REPLICA_CLIENT_ID.to_owned(),
-            connect_timeout: CONNECT_TIMEOUT,
-            request_timeout: CONNECT_TIMEOUT,
-            ..ClientOptions::default()
-        };
+        let mut options = ClientOptions::default();
+        options.client_id = REPLICA_CLIENT_ID.to_owned();
+        options.connect_timeout = CONNECT_TIMEOUT;
+        options.request_timeout = CONNECT_TIMEOUT;
         let security = self.inter_broker.get();
         let security = security.ok_or(BrokerCallError::NotJoined)?;
         let connection = Connection::open_with(&self.reactor, &address, &options, security).await?;

@@ -96,10 +96,8 @@ pub(super) async fn source_client(
 /// Reads the properties at each call, so that credentials can be rotated. The brokers that mirror
 /// `name` has recorded are tried after the bootstrap servers.
 async fn connect(core: &Core, name: &str, spec: &MirrorSpec) -> Result<Client, SourceError> {
-    let defaults = ClientOptions {
-        client_id: "ringlog-mirror".to_owned(),
-        ..ClientOptions::new(&spec.bootstrap_servers)
-    };
+    let mut defaults = ClientOptions::new(&spec.bootstrap_servers);
+    defaults.client_id = "ringlog-mirror".to_owned();
     let image = core.image();
     let stored = image.mirror(name);
     let is_stored = stored.is_some_and(|it| it.spec.has_same_access(spec));

@@ -8,6 +8,7 @@ use crate::client::admin::OffsetSpec;
 
 /// Options of a [`Fetcher`](super::Fetcher).
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct FetchOptions {
     /// `fetch.max.wait.ms`
     pub max_wait: Duration,
@@ -76,6 +77,7 @@ impl Isolation {
 
 /// What to do when the position is outside the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum OffsetReset {
     Earliest,
     Latest,
@@ -89,6 +91,7 @@ pub enum OffsetReset {
 
 /// Where reading a partition starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum StartOffset {
     Earliest,
     /// The current readable end of the log.

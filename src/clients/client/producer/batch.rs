@@ -20,6 +20,7 @@ const PRODUCER_POSITION: usize = 43;
 
 /// Where a record was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct RecordMetadata {
     pub partition: PartitionIndex,
     /// -1 if the broker did not return it: with acks=0, or for a duplicate of a batch that it no
@@ -144,6 +145,7 @@ impl Status {
 ///
 /// [`ProducerOptions::on_batch`]: super::ProducerOptions::on_batch
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct BatchReport<'a> {
     pub topic: &'a str,
     pub partition: PartitionIndex,

@@ -10,47 +10,21 @@ use super::producer_handle::Producer;
 use crate::client::error::ClientError;
 use crate::client::routing::Client;
 
-/// Kafka's default for `transaction.timeout.ms`.
-const DEFAULT_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// The protocol's limit for a string, in bytes.
 const TRANSACTIONAL_ID_SIZE_MAX: usize = i16::MAX as usize;
 
-/// Builds a [`Producer`] with more than its [`ProducerOptions`]. Start with [`Producer::builder`]
-/// or [`ClientProperties::producer_builder`](crate::client::ClientProperties::producer_builder).
+/// Sets the private fields of [`ProducerOptions`], and builds a [`Producer`]. Start with
+/// [`Producer::builder`] or
+/// [`ClientProperties::producer_builder`](crate::client::ClientProperties::producer_builder).
 #[derive(Clone)]
 #[must_use]
 pub struct ProducerBuilder {
     options: ProducerOptions,
-    extensions: Extensions,
-}
-
-/// The settings that are not fields of [`ProducerOptions`].
-#[derive(Clone, Default)]
-pub(super) struct Extensions {
-    /// `None`: only `delivery.timeout.ms` limits retries.
-    pub(super) retries_max: Option<u32>,
-    pub(super) ignores_keys: bool,
-    pub(super) partitioner: Option<Rc<dyn Partitioner>>,
-    pub(super) interceptors: Rc<Vec<Rc<dyn ProducerInterceptor>>>,
-    pub(super) transactional_id: Option<String>,
-    transaction_timeout: Option<Duration>,
-}
-
-impl Extensions {
-    pub(super) fn transaction_timeout(&self) -> Duration {
-        self.transaction_timeout
-            .unwrap_or(DEFAULT_TRANSACTION_TIMEOUT)
-    }
 }
 
 impl ProducerBuilder {
     pub(super) fn new(options: ProducerOptions) -> ProducerBuilder {
-        let extensions = Extensions::default();
-        ProducerBuilder {
-            options,
-            extensions,
-        }
+        ProducerBuilder { options }
     }
 
     /// Returns the options that the producer will have.
@@ -61,58 +35,58 @@ impl ProducerBuilder {
     /// Sets `retries`: how often a batch is sent again after a retriable error before it fails with
     /// that error. By default only `delivery.timeout.ms` limits this. Idempotence needs at least 1.
     pub fn retries(mut self, count: u32) -> ProducerBuilder {
-        self.extensions.retries_max = Some(count);
+        self.options.retries_max = Some(count);
         self
     }
 
     /// Sets `partitioner.ignore.keys`: the built-in partitioner treats all records as keyless.
     pub fn ignore_keys(mut self, ignores_keys: bool) -> ProducerBuilder {
-        self.extensions.ignores_keys = ignores_keys;
+        self.options.ignores_keys = ignores_keys;
         self
     }
 
     /// Sets the partitioner, as Kafka's `partitioner.class` does.
     pub fn partitioner(mut self, partitioner: impl Partitioner + 'static) -> ProducerBuilder {
-        self.extensions.partitioner = Some(Rc::new(partitioner));
+        self.options.partitioner = Some(Rc::new(partitioner));
         self
     }
 
     /// Adds an interceptor after the earlier ones, as Kafka's `interceptor.classes` does.
     pub fn interceptor(mut self, added: impl ProducerInterceptor + 'static) -> ProducerBuilder {
-        Rc::make_mut(&mut self.extensions.interceptors).push(Rc::new(added));
+        Rc::make_mut(&mut self.options.interceptors).push(Rc::new(added));
         self
     }
 
     /// Sets `transactional.id`. The producer then sends records only in transactions; see
     /// [`Producer::init_transactions`]. Requires idempotence.
     pub fn transactional_id(mut self, id: impl Into<String>) -> ProducerBuilder {
-        self.extensions.transactional_id = Some(id.into());
+        self.options.transactional_id = Some(id.into());
         self
     }
 
     /// Sets `transaction.timeout.ms`, after which the coordinator aborts an open transaction. The
     /// default is one minute.
     pub fn transaction_timeout(mut self, timeout: Duration) -> ProducerBuilder {
-        self.extensions.transaction_timeout = Some(timeout);
+        self.options.transaction_timeout = timeout;
         self
     }
 
     /// Starts the producer. Returns [`ClientError::Invalid`] if settings contradict each other.
     pub fn build(self, client: &Client) -> Result<Producer, ClientError> {
         self.options.check(client.options().in_flight_max)?;
-        if self.options.is_idempotent && self.extensions.retries_max == Some(0) {
+        if self.options.is_idempotent && self.options.retries_max == Some(0) {
             let fault = "enable.idempotence=true requires retries above 0; change one of them";
             return Err(ClientError::Invalid(fault.into()));
         }
         self.check_transactions()?;
-        Ok(Producer::start(client, self.options, self.extensions))
+        Ok(Producer::start(client, self.options))
     }
 
     fn check_transactions(&self) -> Result<(), ClientError> {
-        let Some(id) = &self.extensions.transactional_id else {
+        let Some(id) = &self.options.transactional_id else {
             return Ok(());
         };
-        let timeout_ms = self.extensions.transaction_timeout().as_millis();
+        let timeout_ms = self.options.transaction_timeout.as_millis();
         let fault = if id.is_empty() || id.len() > TRANSACTIONAL_ID_SIZE_MAX {
             "transactional.id must have 1 to 32767 bytes"
         } else if !self.options.is_idempotent {

@@ -61,7 +61,7 @@ impl Shared {
                 .for_each(|partition| partition.leader.set(None));
             return;
         }
-        if self.extensions.partitioner.is_some() {
+        if self.options.partitioner.is_some() {
             let usable = Some(view).filter(|view| !view.partitions.is_empty());
             state.view.replace(usable.cloned());
         }

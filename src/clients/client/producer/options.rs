@@ -6,6 +6,8 @@ use std::time::Duration;
 use ringlog_base::batch::Compression;
 
 use super::batch::BatchReport;
+use super::interceptor::ProducerInterceptor;
+use super::partitioner::Partitioner;
 use crate::client::error::ClientError;
 
 /// The most requests in flight with which a broker can detect an idempotent producer's duplicates,
@@ -37,8 +39,10 @@ impl Acks {
 /// Called on the producer's shard; must not block.
 pub type OnBatch = Rc<dyn Fn(&BatchReport<'_>)>;
 
-/// Options of a [`Producer`](super::Producer).
+/// Options of a [`Producer`](super::Producer). [`ProducerBuilder`](super::ProducerBuilder) sets the
+/// private fields.
 #[derive(Clone)]
+#[non_exhaustive]
 pub struct ProducerOptions {
     /// `acks`
     pub acks: Acks,
@@ -66,6 +70,13 @@ pub struct ProducerOptions {
     pub availability_timeout: Duration,
     /// Called for each batch that is acknowledged or given up.
     pub on_batch: Option<OnBatch>,
+    /// `None`: only `delivery.timeout.ms` limits retries.
+    pub(in crate::client) retries_max: Option<u32>,
+    pub(in crate::client) ignores_keys: bool,
+    pub(in crate::client) partitioner: Option<Rc<dyn Partitioner>>,
+    pub(in crate::client) interceptors: Rc<Vec<Rc<dyn ProducerInterceptor>>>,
+    pub(in crate::client) transactional_id: Option<String>,
+    pub(in crate::client) transaction_timeout: Duration,
 }
 
 impl Default for ProducerOptions {
@@ -82,6 +93,12 @@ impl Default for ProducerOptions {
             is_adaptive: true,
             availability_timeout: Duration::ZERO,
             on_batch: None,
+            retries_max: None,
+            ignores_keys: false,
+            partitioner: None,
+            interceptors: Rc::default(),
+            transactional_id: None,
+            transaction_timeout: Duration::from_secs(60),
         }
     }
 }

@@ -10,7 +10,7 @@ use ringlog_runtime::io::Permit;
 
 use super::accumulator::Partition;
 use super::batch::{Batch, Delivery, Number, RecordMetadata};
-use super::builder::{Extensions, ProducerBuilder};
+use super::builder::ProducerBuilder;
 use super::interceptor::PendingRecord;
 use super::options::ProducerOptions;
 use super::partitioner::{SAMPLED_PARTITION_COUNT_MIN, partition_for_key};
@@ -82,13 +82,9 @@ impl Producer {
         ProducerBuilder::new(options)
     }
 
-    pub(super) fn start(
-        client: &Client,
-        mut options: ProducerOptions,
-        extensions: Extensions,
-    ) -> Producer {
+    pub(super) fn start(client: &Client, mut options: ProducerOptions) -> Producer {
         options.batch_size = options.batch_size.min(options.request_size_max);
-        let shared = Shared::new(client, options, extensions);
+        let shared = Shared::new(client, options);
         client.reactor().spawn(Rc::clone(&shared).run()).detach();
         let bytes_since_yield = Cell::new(0);
         Producer {
@@ -178,7 +174,7 @@ impl TopicProducer {
     pub async fn send(&self, record: &ProducerRecord<'_>) -> Result<Delivery, ClientError> {
         let transactions = self.handle.shared.transactions.as_deref();
         let _sending = transactions.map(Transactions::start_send).transpose()?;
-        let sent = match self.handle.shared.extensions.interceptors.is_empty() {
+        let sent = match self.handle.shared.options.interceptors.is_empty() {
             true => self.enqueue(record).await,
             // Boxed to keep the future small for producers without interceptors.
             false => Box::pin(self.send_intercepted(record)).await,
@@ -190,7 +186,7 @@ impl TopicProducer {
     }
 
     async fn send_intercepted(&self, record: &ProducerRecord<'_>) -> Result<Delivery, ClientError> {
-        let interceptors = Rc::clone(&self.handle.shared.extensions.interceptors);
+        let interceptors = Rc::clone(&self.handle.shared.options.interceptors);
         let topic = Arc::clone(&self.state.identity.name);
         let sending = async {
             let mut pending = PendingRecord::from(record);
@@ -221,7 +217,7 @@ impl TopicProducer {
     }
 
     fn custom_partition(&self, record: &ProducerRecord<'_>) -> Option<PartitionIndex> {
-        let partitioner = self.handle.shared.extensions.partitioner.as_ref()?;
+        let partitioner = self.handle.shared.options.partitioner.as_ref()?;
         partitioner.partition(self.state.view.borrow().as_ref()?, record)
     }
 
@@ -348,7 +344,7 @@ impl TopicProducer {
         let partitions = self.state.partitions.borrow();
         let count = self.state.partition_count.get();
         let partitions = &partitions[..count];
-        let ignores_keys = self.handle.shared.extensions.ignores_keys;
+        let ignores_keys = self.handle.shared.options.ignores_keys;
         let key = record.key.filter(|_| !ignores_keys);
         let (index, is_sticky) = match (record.partition, key) {
             (Some(partition), _) => (partition, false),

@@ -12,7 +12,6 @@ use ringlog_runtime::io::{Notify, Reactor, Semaphore};
 
 use super::accumulator::{Partition, Readiness, TopicIdentity};
 use super::batch::Batch;
-use super::builder::Extensions;
 use super::links::{Broker, Identity};
 use super::options::ProducerOptions;
 use super::partitioner::StickyPartitioner;
@@ -44,7 +43,6 @@ pub(super) struct Shared {
     pub(super) client: Client,
     pub(super) reactor: Reactor,
     pub(super) options: ProducerOptions,
-    pub(super) extensions: Extensions,
     /// buffer.memory
     pub(super) memory: Semaphore,
     pub(super) topics: RefCell<BTreeMap<Arc<str>, Rc<TopicState>>>,
@@ -87,17 +85,11 @@ pub(super) struct TopicState {
 }
 
 impl Shared {
-    pub(super) fn new(
-        client: &Client,
-        options: ProducerOptions,
-        extensions: Extensions,
-    ) -> Rc<Shared> {
+    pub(super) fn new(client: &Client, options: ProducerOptions) -> Rc<Shared> {
         let (idle, work) = (Notify::new(), Notify::new());
-        let transactions = extensions.transactional_id.as_deref().map(|id| {
-            let (timeout, waiters) = (
-                extensions.transaction_timeout(),
-                [idle.clone(), work.clone()],
-            );
+        let transactions = options.transactional_id.as_deref().map(|id| {
+            let timeout = options.transaction_timeout;
+            let waiters = [idle.clone(), work.clone()];
             Rc::new(Transactions::new(client, id, timeout, waiters))
         });
         let identity = match options.is_idempotent && transactions.is_none() {
@@ -109,7 +101,6 @@ impl Shared {
             reactor: client.reactor().clone(),
             memory: Semaphore::new(options.buffer_memory),
             options,
-            extensions,
             topics: RefCell::default(),
             active: RefCell::default(),
             brokers: RefCell::default(),

@@ -151,7 +151,7 @@ impl Shared {
             mut batch,
             ..
         } = sent;
-        let retries_max = self.extensions.retries_max;
+        let retries_max = self.options.retries_max;
         let is_exhausted = retries_max.is_some_and(|max| batch.attempt_count > max);
         let verdict = match verdict {
             Verdict::Retry(_) | Verdict::Restart(_) | Verdict::Postpone(_) | Verdict::Halve

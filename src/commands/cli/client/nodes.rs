@@ -72,10 +72,8 @@ impl NodeArgs {
 /// Uses no session, because the commands handle signals themselves.
 pub(in crate::cli) fn discover(properties: &ClientProperties) -> Result<Vec<Node>> {
     preflight_client()?;
-    let defaults = ClientOptions {
-        api_timeout: API_TIMEOUT,
-        ..ClientOptions::new("127.0.0.1")
-    };
+    let mut defaults = ClientOptions::new("127.0.0.1");
+    defaults.api_timeout = API_TIMEOUT;
     let (options, security) = properties.connection_options(ClientRole::Admin, defaults)?;
     let thread = ReactorOptions {
         name: "client".to_owned(),

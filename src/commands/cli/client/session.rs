@@ -110,11 +110,9 @@ where
     let stop = StopSignal::new();
     let signal = FirstSignal::register(&[SIGINT, SIGTERM], &stop, FAREWELL)?;
     preflight_client()?;
-    let defaults = ClientOptions {
-        api_timeout: API_TIMEOUT,
-        allow_auto_create_topics: role == ClientRole::Producer,
-        ..ClientOptions::new(DEFAULT_SERVER)
-    };
+    let mut defaults = ClientOptions::new(DEFAULT_SERVER);
+    defaults.api_timeout = API_TIMEOUT;
+    defaults.allow_auto_create_topics = role == ClientRole::Producer;
     let (client_options, security) = properties.connection_options(role, defaults)?;
     let shards = start(reactor_options(), move |reactor| {
         let (stop, signal) = (stop.clone(), signal.clone());

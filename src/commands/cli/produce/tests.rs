@@ -68,12 +68,10 @@ fn an_outage_that_is_shorter_than_the_delivery_timeout_ends_nothing() {
         };
         let deliveries = Rc::new(RefCell::new(Deliveries::default()));
         let count = Rc::clone(&deliveries);
-        let options = ProducerOptions {
-            batch_size: 100,
-            buffer_memory: 1000,
-            on_batch: Some(Rc::new(move |batch| count.borrow_mut().count(batch))),
-            ..ProducerOptions::default()
-        };
+        let mut options = ProducerOptions::default();
+        options.batch_size = 100;
+        options.buffer_memory = 1000;
+        options.on_batch = Some(Rc::new(move |batch| count.borrow_mut().count(batch)));
         let outage = options.delivery_timeout * 3 / 4;
         assert!(outage > session.client.options().api_timeout);
         let producer = Producer::new(&session.client, options).expect("sound options");

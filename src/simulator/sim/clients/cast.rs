@@ -69,18 +69,17 @@ impl Cast {
 
     /// Options with this many requests in flight.
     pub(in crate::sim) fn options(&self, in_flight_max: usize) -> ClientOptions {
-        ClientOptions {
-            request_timeout: REQUEST_TIME_MAX,
-            connect_timeout: CONNECT_TIME_MAX,
-            api_timeout: API_TIME_MAX,
-            retry_backoff: RETRY_BACKOFF,
-            retry_backoff_max: RETRY_BACKOFF_MAX,
-            reconnect_backoff: RETRY_BACKOFF,
-            reconnect_backoff_max: RETRY_BACKOFF_MAX,
-            allow_auto_create_topics: false,
-            in_flight_max,
-            ..ClientOptions::new(&self.ledger.scenario.address.to_string())
-        }
+        let mut options = ClientOptions::new(&self.ledger.scenario.address.to_string());
+        options.request_timeout = REQUEST_TIME_MAX;
+        options.connect_timeout = CONNECT_TIME_MAX;
+        options.api_timeout = API_TIME_MAX;
+        options.retry_backoff = RETRY_BACKOFF;
+        options.retry_backoff_max = RETRY_BACKOFF_MAX;
+        options.reconnect_backoff = RETRY_BACKOFF;
+        options.reconnect_backoff_max = RETRY_BACKOFF_MAX;
+        options.allow_auto_create_topics = false;
+        options.in_flight_max = in_flight_max;
+        options
     }
 }
 

@@ -76,11 +76,9 @@ async fn read(
     position: Offset,
 ) -> Result<FetchedPartition, String> {
     let reading = async {
-        let options = FetchOptions {
-            // Retention may delete meanwhile.
-            reset: OffsetReset::Earliest,
-            ..FetchOptions::default()
-        };
+        let mut options = FetchOptions::default();
+        // Retention may delete meanwhile.
+        options.reset = OffsetReset::Earliest;
         let fetcher = Fetcher::new(client, options);
         let start = StartOffset::Offset(position);
         fetcher.assign(name, partition, start).await?;

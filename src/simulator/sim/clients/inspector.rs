@@ -114,11 +114,9 @@ async fn read_all(
     (name, partition): (&str, i32),
     end: Offset,
 ) -> Result<Read, ClientError> {
-    let options = FetchOptions {
-        // Retention may delete meanwhile.
-        reset: OffsetReset::Earliest,
-        ..FetchOptions::default()
-    };
+    let mut options = FetchOptions::default();
+    // Retention may delete meanwhile.
+    options.reset = OffsetReset::Earliest;
     let fetcher = Fetcher::new(client, options);
     let earliest = StartOffset::Earliest;
     let start = fetcher.assign(name, partition, earliest).await?;

@@ -88,18 +88,17 @@ fn draw_options(cast: &Cast) -> ProducerOptions {
         6 => (Acks::Leader, false),
         _ => (Acks::None, false),
     };
-    ProducerOptions {
-        acks,
-        is_idempotent,
-        batch_size: 256 << ledger.below(6),
-        linger: Duration::from_micros(ledger.below(3) * 700),
-        compression: Compression {
-            codec: [Codec::None, Codec::None, Codec::Lz4][ledger.below(3) as usize],
-            level: None,
-        },
-        delivery_timeout: Duration::from_millis(300 << ledger.below(7)),
-        ..ProducerOptions::default()
-    }
+    let mut options = ProducerOptions::default();
+    options.acks = acks;
+    options.is_idempotent = is_idempotent;
+    options.batch_size = 256 << ledger.below(6);
+    options.linger = Duration::from_micros(ledger.below(3) * 700);
+    options.compression = Compression {
+        codec: [Codec::None, Codec::None, Codec::Lz4][ledger.below(3) as usize],
+        level: None,
+    };
+    options.delivery_timeout = Duration::from_millis(300 << ledger.below(7));
+    options
 }
 
 impl Sending {

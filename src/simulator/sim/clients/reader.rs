@@ -52,14 +52,12 @@ impl<'a> Round<'a> {
         // of polls.
         let max_wait = Duration::from_millis(1 << ledger.below(9)) * ledger.pace.get();
         let max_wait = max_wait.min(POLL_TIME_MAX);
-        let options = FetchOptions {
-            max_wait,
-            min_bytes: 1 << ledger.below(10),
-            max_bytes: 256 << ledger.below(10),
-            partition_max_bytes: 128 << ledger.below(10),
-            reset: OffsetReset::Error,
-            ..FetchOptions::default()
-        };
+        let mut options = FetchOptions::default();
+        options.max_wait = max_wait;
+        options.min_bytes = 1 << ledger.below(10);
+        options.max_bytes = 256 << ledger.below(10);
+        options.partition_max_bytes = 128 << ledger.below(10);
+        options.reset = OffsetReset::Error;
         let names = ledger.scenario.names();
         let states = names.into_iter().filter_map(|name| {
             let state = ledger.name_state(name)?;

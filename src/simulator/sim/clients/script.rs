@@ -58,10 +58,8 @@ async fn fetch(cast: &Cast, client: &Client, name: &str) -> Result<(), ClientErr
     let ledger = &cast.ledger;
     let topic_id = ledger.name_state(name).expect("the topic exists").topic_id;
     let known = ledger.known_bounds(topic_id)[0];
-    let options = FetchOptions {
-        partition_max_bytes: 1,
-        ..FetchOptions::default()
-    };
+    let mut options = FetchOptions::default();
+    options.partition_max_bytes = 1;
     let fetcher = Fetcher::new(client, options);
     let mut position = fetcher.assign(name, 0, StartOffset::Earliest).await?;
     while position < known.end {

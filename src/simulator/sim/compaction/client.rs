@@ -44,15 +44,13 @@ pub(in crate::sim) async fn run_client(cast: Cast) {
         return;
     }
     let ledger = &cast.ledger;
-    let options = ProducerOptions {
-        acks: Acks::All,
-        is_idempotent: !ledger.one_in(3),
-        batch_size: 256 << ledger.below(4),
-        linger: Duration::ZERO,
-        compression: Codec::ALL[ledger.below(5) as usize].into(),
-        delivery_timeout: Duration::from_millis(300 << ledger.below(5)),
-        ..ProducerOptions::default()
-    };
+    let mut options = ProducerOptions::default();
+    options.acks = Acks::All;
+    options.is_idempotent = !ledger.one_in(3);
+    options.batch_size = 256 << ledger.below(4);
+    options.linger = Duration::ZERO;
+    options.compression = Codec::ALL[ledger.below(5) as usize].into();
+    options.delivery_timeout = Duration::from_millis(300 << ledger.below(5));
     let producer = Producer::new(&client, options).expect("valid options");
     let mut workload = Workload {
         cast: cast.clone(),
@@ -200,11 +198,9 @@ impl Workload {
 
     async fn read(&self) -> Result<Option<Vec<(Offset, Entry)>>, ClientError> {
         let ledger = &self.cast.ledger;
-        let options = FetchOptions {
-            max_wait: Duration::from_millis(1),
-            partition_max_bytes: 256 << ledger.below(8),
-            ..FetchOptions::default()
-        };
+        let mut options = FetchOptions::default();
+        options.max_wait = Duration::from_millis(1);
+        options.partition_max_bytes = 256 << ledger.below(8);
         let fetcher = Fetcher::new(&self.client, options);
         fetcher.assign(TOPIC, 0, StartOffset::Offset(0)).await?;
         let (mut records, mut decompressor) = (Vec::new(), Decompressor::new());

@@ -49,11 +49,9 @@ impl Burst {
             host: rig.address(1).ip().to_string(),
             port: rig.address(1).port(),
         };
-        let options = ClientOptions {
-            in_flight_max: self.request_count,
-            request_timeout: 600 * SECOND,
-            ..ClientOptions::default()
-        };
+        let mut options = ClientOptions::default();
+        options.in_flight_max = self.request_count;
+        options.request_timeout = 600 * SECOND;
         rig.sim.run(MachineId::FIRST, |reactor| async move {
             let mut connections = Vec::new();
             for _ in 0..self.producer_count {

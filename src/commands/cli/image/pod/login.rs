@@ -43,13 +43,11 @@ where
         port: own.port,
     });
     let servers = [own.clone()].into_iter().chain(voters);
-    let options = ClientOptions {
-        bootstrap_servers: servers.map(|it| it.to_string()).collect(),
-        request_timeout: TIMEOUT,
-        connect_timeout: TIMEOUT,
-        api_timeout: TIMEOUT,
-        ..ClientOptions::default()
-    };
+    let mut options = ClientOptions::default();
+    options.bootstrap_servers = servers.map(|it| it.to_string()).collect();
+    options.request_timeout = TIMEOUT;
+    options.connect_timeout = TIMEOUT;
+    options.api_timeout = TIMEOUT;
     let credentials = PeerCredentials::load(
         config,
         &cluster.inter_broker_listener,

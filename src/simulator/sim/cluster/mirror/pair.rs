@@ -204,11 +204,9 @@ impl Pair {
     ) -> Verdict<T> {
         self.call(side, |link| {
             let request = request.clone();
-            let options = ClientOptions {
-                connect_timeout: Duration::from_millis(500),
-                allow_auto_create_topics: false,
-                ..ClientOptions::new(&servers_of(&link.shared))
-            };
+            let mut options = ClientOptions::new(&servers_of(&link.shared));
+            options.connect_timeout = Duration::from_millis(500);
+            options.allow_auto_create_topics = false;
             async move {
                 let client = Client::connect(&link.reactor, options).await;
                 let admin = Admin::new(&client.map_err(|it| it.to_string())?);
