@@ -1,9 +1,9 @@
 //! The positions of Ringlog's consumer: commits, resets, seeks, pauses and deserialization.
 
 use ringlog::client::{
-    Admin, BytesSerde, Client, ClientOptions, CommittedOffset, Consumer, ConsumerError,
-    ConsumerOptions, IntegerSerde, Offsets, Producer, ProducerOptions, ProducerRecord, StartOffset,
-    StringSerde, TypedProducer,
+    Admin, BytesSerde, Client, CommittedOffset, Consumer, ConsumerError, ConsumerOptions,
+    IntegerSerde, Offsets, Producer, ProducerOptions, ProducerRecord, StartOffset, StringSerde,
+    TypedProducer,
 };
 use ringlog_base::batch::{Codec, Header};
 use ringlog_base::types::{ErrorCode, TopicPartition};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{DescribeLogDirsRequest, ProduceRequest};
 use nix::sys::signal::Signal;
-use ringlog::client::{Client, ClientOptions, Producer, ProducerOptions, ProducerRecord};
+use ringlog::client::{Client, Producer, ProducerOptions, ProducerRecord};
 use ringlog_base::types::ErrorCode;
 
 use crate::cluster::admin::{elect, reassign};

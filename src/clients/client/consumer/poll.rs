@@ -245,8 +245,7 @@ impl Consumer {
                         partition: cursor.partition.clone(),
                         offset,
                         reason: reason.to_string().into(),
-                    }
-                    .into());
+                    });
                 }
             }
         }

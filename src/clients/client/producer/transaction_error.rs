@@ -8,6 +8,14 @@ use ringlog_base::types::KafkaErrorCode;
 
 use crate::client::error::ClientError;
 
+/// The APIs that only a transactional producer uses.
+const TRANSACTION_APIS: [Api; 4] = [
+    Api::AddPartitionsToTxn,
+    Api::AddOffsetsToTxn,
+    Api::TxnOffsetCommit,
+    Api::EndTxn,
+];
+
 /// What an application may do after a [`TransactionError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -96,11 +104,9 @@ impl TransactionError {
     pub(super) fn from_client(error: &ClientError) -> Self {
         let code = match error {
             // The broker issues producer IDs, but has no transactions.
-            ClientError::UnsupportedApi {
-                api:
-                    Api::AddPartitionsToTxn | Api::AddOffsetsToTxn | Api::TxnOffsetCommit | Api::EndTxn,
-                ..
-            } => Some(KafkaErrorCode::UNSUPPORTED_VERSION),
+            ClientError::UnsupportedApi { api, .. } if TRANSACTION_APIS.contains(api) => {
+                Some(KafkaErrorCode::UNSUPPORTED_VERSION)
+            }
             _ => error.kafka_code(),
         };
         let code = code.map(KafkaErrorCode::code);
