@@ -20,12 +20,10 @@ from xml.etree import ElementTree
 
 BENCH = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(BENCH))
-import disks_options  # noqa: E402
-import disks_rows  # noqa: E402
-import results_chart  # noqa: E402
-import results_disks as disks  # noqa: E402
-import results_drives as drives  # noqa: E402
-import results_slow_node as slow_node  # noqa: E402
+from scripts.disks import options as disks_options  # noqa: E402
+from scripts.disks import rows as disks_rows  # noqa: E402
+from scripts.results import chart as results_chart  # noqa: E402
+from scripts.results import disks, drives, slow_node  # noqa: E402
 
 script = SimpleNamespace(**runpy.run_path(str(BENCH / "publish-results")))
 HEADLINES = [

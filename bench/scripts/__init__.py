@@ -1,0 +1,1 @@
+"""The modules and helper programs of the commands in bench/."""

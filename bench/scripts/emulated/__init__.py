@@ -1,0 +1,1 @@
+"""An emulated disk and an emulated network link."""
