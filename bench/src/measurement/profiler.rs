@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::Result;
 use ringlog_base::protocol::ApiKey;
 use ringlog_broker::profile::{
-    ApiProfile, Cause, Followers, Gauges, Profile, ProfileClient, ProfileError, SlowRequest,
-    StageTime, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, degradation_warning,
+    ApiProfile, Followers, Gauges, Profile, ProfileClient, ProfileError, SlowRequest, StageTime,
+    Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, degradation_warning,
 };
 use ringlog_broker::server::Broker;
 use ringlog_launcher::cli::units::{duration, thousands};
@@ -234,10 +234,7 @@ impl<'a> Profiler<'a> {
         let is_profiled = ended.iter().any(Result::is_ok);
         let waits = Waits::of_profiles(ended.iter().flatten());
         let verdict = is_profiled.then(|| waits.verdict());
-        let mut mean_request = mean_request(ended.iter().flatten());
-        let main = verdict.as_ref().and_then(|it| it.findings.first());
-        mean_request.has_lacked_cpu =
-            main.is_some_and(|it| matches!(it.origin.cause, Cause::CpuHog | Cause::CpuQuota));
+        let mean_request = mean_request(ended.iter().flatten());
         let (mut stacks, mut polling_shares) = (String::new(), Vec::new());
         for (window, ended) in self.windows.iter().zip(ended) {
             match ended {

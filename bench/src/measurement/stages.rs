@@ -17,8 +17,6 @@ const SHARE_MIN: f64 = 0.03;
 pub(crate) struct MeanRequest {
     /// Zero without a profile.
     pub(crate) total_us: f64,
-    /// Whether the profile's main finding is that shards waited for a CPU.
-    pub(crate) has_lacked_cpu: bool,
     /// Each stage's share in whole percents, so that printed sums agree. The longest is first.
     shares: Vec<(String, f64)>,
 }
@@ -37,14 +35,8 @@ impl MeanRequest {
         shares.sort_by(|a, b| b.1.total_cmp(&a.1));
         MeanRequest {
             total_us: total / count.max(1) as f64,
-            has_lacked_cpu: false,
             shares,
         }
-    }
-
-    pub(crate) fn share_of(&self, stages: &[&str]) -> f64 {
-        let selected = self.shares.iter().filter(|it| stages.contains(&&*it.0));
-        selected.fold(0.0, |sum, it| sum + it.1)
     }
 }
 

@@ -1,11 +1,8 @@
 //! Gives the profiler's [`Gauges`](ringlog_broker::profile::Gauges) what only `bench` knows, and
 //! words their limit for a report.
 
-mod released;
-
 use ringlog_broker::profile::{InFlight, Limit, Load, MeasuredDisk, Resource};
 
-use self::released::Released;
 use crate::output::report::ProduceReport;
 use crate::output::validity;
 
@@ -18,38 +15,20 @@ pub(super) const ELAPSED_S_MIN: f64 = 0.5;
 /// waiting distorts only the latency.
 const WAITING_CORES_MIN: f64 = 0.5;
 
-/// The `limited_by` object of a report.
-#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
-pub(crate) struct Bottleneck {
-    #[serde(flatten)]
-    released: Released,
-    #[serde(flatten)]
-    pub(crate) limit: Limit,
+/// Returns the `limited_by` object of a report. Call it once the report has its disk limit.
+pub(super) fn of(report: &ProduceReport) -> Limit {
+    let mut limit = report.gauges.limit(&load(report));
+    if let Some(advice) = own_advice(report, limit.resource) {
+        limit.advice = advice;
+    }
+    let (first, rest) = limit.advice.split_at(1);
+    limit.advice = first.to_lowercase() + rest.trim_end_matches('.');
+    limit
 }
 
-impl Bottleneck {
-    /// Call it once the report has its disk limit.
-    pub(crate) fn of(report: &ProduceReport) -> Bottleneck {
-        let mut limit = report.gauges.limit(&load(report));
-        if let Some(advice) = own_advice(report, limit.resource) {
-            limit.advice = advice;
-        }
-        let (first, rest) = limit.advice.split_at(1);
-        limit.advice = first.to_lowercase() + rest.trim_end_matches('.');
-        Bottleneck {
-            released: Released::of(report),
-            limit,
-        }
-    }
-
-    /// Returns the limit if requests have queued for it. That queue then explains their latency.
-    pub(crate) fn queued_for(&self) -> Option<&Limit> {
-        let is_paced = matches!(
-            self.limit.resource,
-            Resource::OfferedRate | Resource::Consumers
-        );
-        (!is_paced).then_some(&self.limit)
-    }
+/// Returns whether requests have queued for `limit`. That queue then explains their latency.
+pub(super) fn has_queue(limit: &Limit) -> bool {
+    !matches!(limit.resource, Resource::OfferedRate | Resource::Consumers)
 }
 
 fn load(report: &ProduceReport) -> Load {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter, Write as _};
 
 use anyhow::Result;
-use ringlog_broker::profile::Gauges;
+use ringlog_broker::profile::{Gauges, Limit};
 use ringlog_launcher::cli::escape_control;
 use ringlog_launcher::cli::units::{compact, duration, thousands};
 
@@ -39,7 +39,6 @@ use crate::measurement::stages::{MeanRequest, StageReport};
 use crate::measurement::timeline::{SlowestTenth, TimelinePoint};
 use crate::options::workload::WorkloadFile;
 use crate::output::baseline::Change;
-use crate::output::bottleneck::Bottleneck;
 use crate::output::explanation::Explanation;
 use crate::records::checker::Faults;
 
@@ -155,7 +154,7 @@ pub(crate) struct ProduceReport {
     pub(crate) broker_stages: Vec<StageReport>,
     pub(crate) cpu: CpuReport,
     pub(crate) busiest_threads: Busiest,
-    pub(crate) limited_by: Bottleneck,
+    pub(crate) limited_by: Limit,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) baseline: Vec<Change>,
     /// Folded, for `--flame`.

@@ -136,7 +136,7 @@ mod tests {
     use crate::environment::contention::Contention;
     use crate::load::end_to_end::EndToEndReport;
     use crate::measurement::rate::RateReport;
-    use crate::output::bottleneck::Bottleneck;
+    use crate::output::bottleneck;
     use crate::output::outputs::Report;
 
     type Change = fn(&mut ProduceReport);
@@ -211,10 +211,7 @@ mod tests {
                 first.contains("Invalid") && first.contains(reason),
                 "{first}"
             );
-            assert!(
-                Bottleneck::of(&report).limit.text.contains(limit),
-                "{reason}"
-            );
+            assert!(bottleneck::of(&report).text.contains(limit), "{reason}");
         }
     }
 

@@ -1,7 +1,6 @@
 use ringlog_broker::profile::{Profile, Waits};
 use serde_json::{Value, json};
 
-use super::released::Side;
 use super::*;
 use crate::agents::AgentReport;
 use crate::environment::contention::Contention;
@@ -9,7 +8,6 @@ use crate::load::Watched;
 use crate::load::busiest::Busiest;
 use crate::measurement::nodes::NodeReport;
 use crate::measurement::rate::RateReport;
-use crate::measurement::stages::MeanRequest;
 use crate::output::outputs::Report;
 
 type Change = fn(&mut ProduceReport);
@@ -37,40 +35,52 @@ fn a_polling_shard_does_not_count_as_busy() {
     assert_eq!(busiest.shard_share, Some(0.5));
 }
 
-fn assert_cases(cases: &[(Change, Side, &str)]) {
-    for (change, side, advice) in cases {
+fn assert_cases(cases: &[(Change, Resource, &str)]) {
+    for (change, resource, advice) in cases {
         let mut report = report();
         change(&mut report);
-        let found = Bottleneck::of(&report);
+        let found = of(&report);
         assert!(
-            found.released.side == *side && found.limit.advice.contains(advice),
+            found.resource == *resource && found.advice.contains(advice),
             "{advice}: {found:?}"
         );
     }
 }
 
 #[test]
-fn the_saturated_side_is_named_with_its_remedy() {
+fn the_saturated_resource_is_named_with_its_remedy() {
     assert_cases(&[
-        (|_| {}, Side::Responses, "--find-producers"),
-        (|it| it.rate.elapsed_s = 0.1, Side::Unknown, "--seconds"),
-        (|it| it.settings.rate = Some(100), Side::Rate, "sweep"),
+        (|_| {}, Resource::Unknown, "--find-producers"),
+        (|it| it.rate.elapsed_s = 0.1, Resource::Unknown, "--seconds"),
+        (
+            |it| it.settings.rate = Some(100),
+            Resource::OfferedRate,
+            "sweep",
+        ),
         (
             |it| it.settings.rate = Some(200),
-            Side::Responses,
+            Resource::Unknown,
             "raise --producers",
         ),
-        (|it| it.share_of_appends = Some(0.9), Side::Disk, "disk"),
-        (|it| it.sizing.cpu_count = 4, Side::SharedCores, "-b"),
-        (|it| it.sizing.client_cpus = vec![6, 7], Side::Client, "-b"),
+        (
+            |it| it.share_of_appends = Some(0.9),
+            Resource::DiskBandwidth,
+            "disk",
+        ),
+        (|it| it.sizing.cpu_count = 4, Resource::SharedCores, "-b"),
+        (
+            |it| it.sizing.client_cpus = vec![6, 7],
+            Resource::ClientCores,
+            "-b",
+        ),
         (
             |it| (it.share_of_appends, it.share_of_overwrites) = (Some(1.3), Some(0.6)),
-            Side::Responses,
+            Resource::Unknown,
             "--find-producers",
         ),
         (
             |it| it.busiest_threads.shard_share = Some(0.99),
-            Side::Broker,
+            Resource::Shard,
             "--flame",
         ),
     ]);
@@ -81,17 +91,17 @@ fn more_producers_are_suggested_only_while_they_can_help() {
     assert_cases(&[
         (
             |it| it.busiest_threads.producer_share = 0.99,
-            Side::Client,
+            Resource::ClientCores,
             "--find-producers",
         ),
         (
             |it| (it.busiest_threads.producer_share, it.is_searched) = (0.99, true),
-            Side::Client,
+            Resource::ClientCores,
             "another machine",
         ),
         (
             |it| (it.busiest_threads.producer_share, it.sizing.cpu_count) = (0.99, 4),
-            Side::Client,
+            Resource::ClientCores,
             "another machine",
         ),
     ]);
@@ -119,44 +129,11 @@ fn a_remote_broker_does_not_use_the_cores_of_the_load_machine() {
         });
     };
     assert_cases(&[
-        (|it| remote(it, 4), Side::Responses, "--find-producers"),
-        (|it| remote(it, 2), Side::Client, "--agents"),
-        (with_agent, Side::Client, "--agents"),
-        (with_lost_node, Side::Responses, "node 2"),
+        (|it| remote(it, 4), Resource::Unknown, "--find-producers"),
+        (|it| remote(it, 2), Resource::ClientCores, "--agents"),
+        (with_agent, Resource::ClientCores, "--agents"),
+        (with_lost_node, Resource::Unknown, "node 2"),
     ]);
-}
-
-#[test]
-fn the_released_field_still_names_the_longest_wait() {
-    for (stages, wait) in [
-        ("flush=83 read_frame=17", "disk"),
-        ("flush=30 write=30 replicate=40", "disk"),
-        ("reply_queue=50 socket=30 flush=20", "disk"),
-        ("replicate=70 flush=30", "followers"),
-        ("read_frame=90 flush=10", "network"),
-        ("enqueue=60 flush=40", "shards"),
-        ("admit=60 flush=40", "memory"),
-        ("throttle=99 flush=1", "quota"),
-        ("flush=30", "transport"),
-    ] {
-        let parts = stages.split(' ').map(|it| it.split_once('=').unwrap());
-        let mut report = report();
-        report.mean_request = MeanRequest::new(1, parts.map(|it| (it.0, it.1.parse().unwrap())));
-        let found = json!(Bottleneck::of(&report));
-        assert_eq!([&found["side"], &found["waits_for"]], ["responses", wait]);
-        report.settings.acks = "0".to_owned();
-        assert_eq!(Released::of(&report).waits_for, None);
-    }
-}
-
-#[test]
-fn time_in_the_socket_counts_for_the_shards_only_if_they_waited_for_a_cpu() {
-    let mut report = report();
-    let times = [("socket", 60), ("flush", 30), ("validate", 10)];
-    report.mean_request = MeanRequest::new(1, times.into_iter());
-    assert_eq!(Released::of(&report).waits_for, Some("disk"));
-    report.mean_request.has_lacked_cpu = true;
-    assert_eq!(Released::of(&report).waits_for, Some("shards"));
 }
 
 /// Returns a run whose median request waited 9 ms for a disk that was busy with second writes.
@@ -185,7 +162,6 @@ fn profiled(links: &Value) -> ProduceReport {
     });
     let waits = Waits::of_profiles([&serde_json::from_value::<Profile>(profile).unwrap()]);
     let mut report = report();
-    report.mean_request = MeanRequest::new(1, [("flush", 83), ("append", 17)].into_iter());
     report.gauges = waits.gauges().clone();
     report.explanation.verdict = Some(waits.verdict());
     report
@@ -198,10 +174,7 @@ fn waiting_for_a_disk_with_capacity_is_no_limit_in_any_format() {
     report.name_limit();
     let found = json!(report);
     let (limit, verdict) = (&found["limited_by"], &found["explanation"]["verdict"]);
-    assert_eq!(
-        [&limit["waits_for"], &limit["resource"]],
-        ["disk", "bytes_in_flight"]
-    );
+    assert_eq!(limit["resource"], "bytes_in_flight");
     assert_eq!(verdict["limit"]["text"], limit["text"]);
     let brief = report.to_string();
     let names = Vec::from_iter(brief.lines().take(4).map(|it| it[..14].trim_end()));
@@ -220,7 +193,7 @@ fn waiting_for_a_disk_with_capacity_is_no_limit_in_any_format() {
 #[test]
 fn a_full_link_does_not_get_more_producers() {
     let report = profiled(&json!([{ "client_id": "bench", "busy_percent": 97 }]));
-    let limit = Bottleneck::of(&report).limit;
+    let limit = of(&report);
     assert_eq!(limit.resource, Resource::Link);
     assert!(
         limit.advice.starts_with("compress the records"),
@@ -237,19 +210,16 @@ fn other_programs_are_the_limit_only_if_the_run_needed_their_cpus() {
         waiting_percent: 40.0,
         cpu_count: 8,
     });
-    assert_eq!(
-        Bottleneck::of(&report).limit.resource,
-        Resource::OtherPrograms
-    );
+    assert_eq!(of(&report).resource, Resource::OtherPrograms);
     (report.cpu.client_cores, report.cpu.broker_cores) = (0.05, Some(0.1));
-    assert_eq!(Bottleneck::of(&report).limit.resource, Resource::Link);
+    assert_eq!(of(&report).resource, Resource::Link);
 }
 
 #[test]
 fn the_verdict_says_what_a_full_disk_is_busy_with_and_what_to_try() {
     let mut report = profiled(&json!([]));
     report.share_of_appends = Some(0.9);
-    let found = Bottleneck::of(&report).limit;
+    let found = of(&report);
     assert_eq!(found.resource, Resource::DiskBandwidth);
     assert!(
         found
@@ -259,7 +229,7 @@ fn the_verdict_says_what_a_full_disk_is_busy_with_and_what_to_try() {
     );
     assert!(found.advice.starts_with("put the journals on another disk"));
     report.settings.rate = Some(100);
-    let at_rate = Bottleneck::of(&report).limit;
+    let at_rate = of(&report);
     assert_eq!(
         (at_rate.resource, at_rate.advice),
         (Resource::OfferedRate, found.advice)

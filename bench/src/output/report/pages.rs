@@ -63,8 +63,8 @@ impl Report for ProduceReport {
         page.verdict(&self.invalid, &self.warnings);
         page.figures(self.figures());
         page.facts([
-            ("Limited by", escape_control(&self.limited_by.limit.text)),
-            ("Try next", self.limited_by.limit.advice.clone()),
+            ("Limited by", escape_control(&self.limited_by.text)),
+            ("Try next", self.limited_by.advice.clone()),
         ]);
         sections::explanation(&mut page, &self.explanation);
         sections::baseline(&mut page, &self.baseline);

@@ -13,7 +13,7 @@ use crate::limits::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::stages;
 use crate::options::AckClass;
-use crate::output::bottleneck::Bottleneck;
+use crate::output::bottleneck;
 
 impl Display for ProduceReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -72,8 +72,8 @@ impl ProduceReport {
             latencies.push(latency_text("commit", &transactions.commit_us));
         }
         list_lines(f, "latency", &latencies)?;
-        wrapped_lines(f, "limited by", &self.limited_by.limit.text)?;
-        wrapped_lines(f, "try next", &self.limited_by.limit.advice)?;
+        wrapped_lines(f, "limited by", &self.limited_by.text)?;
+        wrapped_lines(f, "try next", &self.limited_by.advice)?;
         self.verified.iter().try_for_each(|it| it.verdict_line(f))?;
         change_lines(f, &self.baseline)?;
         let mut warnings = self.warnings.iter().filter(|it| !self.invalid.contains(it));
@@ -221,8 +221,9 @@ impl ProduceReport {
 
     /// Sets `limited_by`, and makes the explanation of the latency agree with it.
     pub(crate) fn name_limit(&mut self) {
-        self.limited_by = Bottleneck::of(self);
-        self.explanation.defer_to(self.limited_by.queued_for());
+        self.limited_by = bottleneck::of(self);
+        let queued_for = Some(&self.limited_by).filter(|it| bottleneck::has_queue(it));
+        self.explanation.defer_to(queued_for);
     }
 
     /// Computes the shares from the rate and the baselines.

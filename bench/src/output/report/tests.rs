@@ -61,8 +61,8 @@ fn the_main_job_takes_at_most_twelve_lines() {
     report.verified = Some(ConsumeReport::default());
     report.warnings = vec!["a warning".to_owned()];
     report.host.build_profile = Some("debug".to_owned());
-    report.limited_by.limit.text = "word ".repeat(30);
-    report.limited_by.limit.advice = "word ".repeat(30);
+    report.limited_by.text = "word ".repeat(30);
+    report.limited_by.advice = "word ".repeat(30);
     let text = report.to_string();
     assert!(text.lines().count() <= 12, "{text}");
     for part in [
