@@ -251,9 +251,6 @@ impl Comparison {
             }
         }
         let total = |counts: &Value, name: &str| counts[name]["total"].as_f64();
-        add("Segments recycled (%)", &|it| {
-            Some(100.0 * total(it, "segments_recycled")? / total(it, "segments_rolled")?)
-        });
         add("Fetched from files (%)", &|it| {
             let from_files = total(it, "fetched_file_bytes")?;
             Some(100.0 * from_files / (from_files + total(it, "fetched_memory_bytes")?))

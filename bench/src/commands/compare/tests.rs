@@ -478,7 +478,7 @@ fn defaults_set_no_mode_and_have_the_first_table() {
     assert_eq!(result.command.as_deref(), Some(expected));
     let report = json!({
         "slowest_tenth": {"mb_per_s": 7},
-        "counts": {"segments_rolled": {"total": 25}, "segments_recycled": {"total": 2}},
+        "counts": {"fetched_memory_bytes": {"total": 23}, "fetched_file_bytes": {"total": 2}},
     });
     result.reports.insert("own".to_owned(), vec![report]);
     let mut comparison = sample("own");
@@ -492,7 +492,7 @@ fn defaults_set_no_mode_and_have_the_first_table() {
         .map(|it| format!("{} {}", it[1].text, it[2].text));
     assert_eq!(
         Vec::from_iter(rows),
-        ["Slowest tenth (MB/s) 7.00", "Segments recycled (%) 8.00"]
+        ["Slowest tenth (MB/s) 7.00", "Fetched from files (%) 8.00"]
     );
 }
 

@@ -15,12 +15,11 @@ const SCRAPE_SIZE_MAX: u64 = 64 << 20;
 const DEFAULT_PORT: u16 = 9640;
 
 /// The name in the report, and the metric that adds to it.
-const COUNTERS: [(&str, &str); 12] = [
+const COUNTERS: [(&str, &str); 11] = [
     ("broker_writes", "disk_writes"),
     ("broker_flushes", "disk_flushes"),
     ("journal_bytes", "journal_bytes"),
     ("segments_rolled", "segments_rolled"),
-    ("segments_recycled", "segments_recycled"),
     ("shard_messages", "mesh_messages"),
     ("shard_wakeups", "shard_wakeups"),
     ("fetched_memory_bytes", "fetched_memory_bytes"),
