@@ -2,6 +2,7 @@
 
 mod alter_configs;
 mod create_partitions;
+mod json;
 
 use std::sync::Arc;
 
