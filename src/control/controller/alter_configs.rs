@@ -24,8 +24,8 @@ use super::group_configs::CONFIGURED_GROUPS_MAX;
 use super::internal_topics::add_cleanup_settings;
 use super::machine::Controller;
 use super::request::{
-    AlterConfigs, AlterResource, ConfigAlteration, ConfigChange, ConfigOperation,
-    ControllerResponse, Decision,
+    AlterConfigs, AlterResource, AlterResult, ConfigChange, ConfigOperation, ControllerResponse,
+    Decision,
 };
 use super::tiering::keep_restore_source;
 
@@ -73,7 +73,7 @@ impl Controller {
                 None => (KafkaErrorCode::NONE, None),
                 Some(Refusal(error, message)) => (error, Some(message)),
             };
-            results.push(ConfigAlteration {
+            results.push(AlterResult {
                 resource_type: resource.resource_type,
                 name: resource.name,
                 error,

@@ -11,7 +11,7 @@ use super::internal_topics::check_may_grow;
 use super::machine::Controller;
 use super::placement::{Placement, Refusal};
 use super::request::{
-    BaseDecision, ControllerResponse, CreatePartitions, GrownTopic, PartitionCreation,
+    BaseDecision, ControllerResponse, CreatePartitions, CreatePartitionsResult, GrownTopic,
 };
 
 impl Controller {
@@ -25,7 +25,7 @@ impl Controller {
         let mut results = Vec::new();
         for name in duplicates {
             let message = Some("Duplicate topic name.".to_owned());
-            results.push(PartitionCreation {
+            results.push(CreatePartitionsResult {
                 name,
                 error: KafkaErrorCode::INVALID_REQUEST,
                 message,
@@ -44,7 +44,7 @@ impl Controller {
                 Some(Ok(())) => (KafkaErrorCode::NONE, None),
                 Some(Err(Refusal(error, message))) => (error, Some(message)),
             };
-            results.push(PartitionCreation {
+            results.push(CreatePartitionsResult {
                 name: topic.name,
                 error,
                 message,

@@ -13,7 +13,7 @@ use super::directories::DirectoryPlacer;
 use super::internal_topics::add_cleanup_settings;
 use super::machine::Controller;
 use super::placement::{Placement, Refusal};
-use super::request::{BaseDecision, ControllerResponse, CreateTopics, NewTopic, TopicCreation};
+use super::request::{BaseDecision, ControllerResponse, CreateTopicResult, CreateTopics, NewTopic};
 
 /// The most records of one request, and so of one atomic batch (Kafka's `MAX_RECORDS_PER_USER_OP`).
 /// A request for more partitions is rejected before it reserves memory.
@@ -41,12 +41,12 @@ impl Controller {
                 false => self.create_topic(&topic, &mut records, &mut placer),
             };
             results.push(created.unwrap_or_else(|Refusal(error, message)| {
-                TopicCreation::error(&topic.name, error, message)
+                CreateTopicResult::error(&topic.name, error, message)
             }));
         }
         for name in duplicates {
             let message = "Duplicate topic name.".to_owned();
-            results.push(TopicCreation::error(
+            results.push(CreateTopicResult::error(
                 &name,
                 KafkaErrorCode::INVALID_REQUEST,
                 message,
@@ -75,7 +75,7 @@ impl Controller {
             }
             if let Some(topic) = self.image.topic_by_name(&name) {
                 let replication_factor = topic.partitions.first().map_or(0, |p| p.replicas.len());
-                results.push(TopicCreation {
+                results.push(CreateTopicResult {
                     name,
                     topic_id: topic.topic_id,
                     error: KafkaErrorCode::NONE,
@@ -89,7 +89,7 @@ impl Controller {
             if name == CLUSTER_METADATA_TOPIC {
                 // The client did not ask to create it, so it gets no creation error.
                 let (error, message) = (KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, String::new());
-                results.push(TopicCreation::error(&name, error, message));
+                results.push(CreateTopicResult::error(&name, error, message));
                 continue;
             }
             let topic = self.auto_created(name, topic_id);
@@ -101,7 +101,7 @@ impl Controller {
                 false => self.create_topic(&topic, &mut records, &mut placer),
             };
             results.push(created.unwrap_or_else(|Refusal(error, message)| {
-                TopicCreation::error(&topic.name, error, message)
+                CreateTopicResult::error(&topic.name, error, message)
             }));
         }
         BaseDecision {
@@ -173,7 +173,7 @@ impl Controller {
         topic: &NewTopic,
         records: &mut Vec<MetadataRecord>,
         placer: &mut DirectoryPlacer,
-    ) -> Result<TopicCreation, Refusal> {
+    ) -> Result<CreateTopicResult, Refusal> {
         self.check_name(&topic.name)?;
         let mut configs = self.check_configs(topic)?;
         add_cleanup_settings(&topic.name, &mut configs);
@@ -192,7 +192,7 @@ impl Controller {
             }));
         }
         records.extend(self.partition_records(topic.topic_id, 0, &placement, placer));
-        Ok(TopicCreation {
+        Ok(CreateTopicResult {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
             error: KafkaErrorCode::NONE,

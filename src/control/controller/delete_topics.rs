@@ -7,7 +7,7 @@ use ringlog_machines::metadata::{MetadataRecord, RemoveTopicRecord};
 
 use super::machine::Controller;
 use super::request::{
-    BaseDecision, ControllerResponse, DeleteTopics, TopicDeletion, TopicReference,
+    BaseDecision, ControllerResponse, DeleteTopicResult, DeleteTopics, TopicReference,
 };
 
 impl Controller {
@@ -56,7 +56,7 @@ impl Controller {
         repeated: bool,
         doubly: &BTreeSet<TopicId>,
         records: &mut Vec<MetadataRecord>,
-    ) -> Option<TopicDeletion> {
+    ) -> Option<DeleteTopicResult> {
         let by_id = reference.topic_id != TopicId::ZERO;
         let refused = match (&reference.name, by_id) {
             (None, false) => Some("Neither topic name nor id were specified."),
@@ -92,7 +92,7 @@ impl Controller {
         records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord {
             topic_id: topic.topic_id,
         }));
-        Some(TopicDeletion {
+        Some(DeleteTopicResult {
             name: reference.name,
             topic_id: reference.topic_id,
             error: KafkaErrorCode::NONE,
@@ -101,7 +101,7 @@ impl Controller {
     }
 }
 
-fn unknown(reference: TopicReference) -> TopicDeletion {
+fn unknown(reference: TopicReference) -> DeleteTopicResult {
     match reference.topic_id == TopicId::ZERO {
         true => deletion_failed(
             reference,
@@ -132,8 +132,8 @@ fn distinct(references: Vec<TopicReference>) -> Vec<(TopicReference, bool)> {
 }
 
 /// There is no message, as when a whole request is rejected.
-fn deletion_disabled(reference: TopicReference) -> TopicDeletion {
-    TopicDeletion {
+fn deletion_disabled(reference: TopicReference) -> DeleteTopicResult {
+    DeleteTopicResult {
         name: reference.name,
         topic_id: reference.topic_id,
         error: KafkaErrorCode::TOPIC_DELETION_DISABLED,
@@ -145,8 +145,8 @@ fn deletion_failed(
     reference: TopicReference,
     error: KafkaErrorCode,
     message: &str,
-) -> TopicDeletion {
-    TopicDeletion {
+) -> DeleteTopicResult {
+    DeleteTopicResult {
         name: reference.name,
         topic_id: reference.topic_id,
         error,

@@ -31,7 +31,6 @@ mod machine;
 mod mirror;
 mod placement;
 mod producer_ids;
-mod released;
 mod replication_factor;
 mod request;
 mod security;
@@ -57,17 +56,13 @@ pub use mirror::{
     MirrorChange, MirrorRejection, MirrorRequest, MirrorStep, SealedMirror, check_mirror_spec,
 };
 pub use producer_ids::PRODUCER_ID_BLOCK_SIZE;
-pub use released::{
-    AlterResult, ControllerReply, CreatePartitionsResult, CreateTopicResult, DeleteTopicResult,
-    Outcome,
-};
 pub use request::{
     AlterConfigs, AlterResource, ConfigChange, ConfigOperation, ControllerRequest,
     CreatePartitions, CreateTopics, DeleteTopics, GrownTopic, LogsAhead, ManualAssignment,
     NewTopic, ProducerIdBlock, TopicReference,
 };
 pub use request::{
-    ConfigAlteration, ControllerResponse, PartitionCreation, TopicCreation, TopicDeletion,
+    AlterResult, ControllerResponse, CreatePartitionsResult, CreateTopicResult, DeleteTopicResult,
 };
 pub use security::{
     SECURITY_CHANGES_MAX, SECURITY_CHANGES_SIZE_MAX, SECURITY_NAME_SIZE_MAX, SecurityRequest,

@@ -36,11 +36,11 @@ pub enum ControllerRequest {
 /// response.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ControllerResponse {
-    CreateTopics(Vec<TopicCreation>),
-    DeleteTopics(Vec<TopicDeletion>),
-    CreatePartitions(Vec<PartitionCreation>),
+    CreateTopics(Vec<CreateTopicResult>),
+    DeleteTopics(Vec<DeleteTopicResult>),
+    CreatePartitions(Vec<CreatePartitionsResult>),
     /// One for each resource, in their order.
-    AlterConfigs(Vec<ConfigAlteration>),
+    AlterConfigs(Vec<AlterResult>),
     /// `UNKNOWN_SERVER_ERROR` when there are no ids left.
     AllocateProducerIds(Result<ProducerIdBlock, KafkaErrorCode>),
     /// `INVALID_REQUEST` when the broker epoch does not exceed that of the last registration.
@@ -55,7 +55,7 @@ impl ControllerResponse {
         match &mut self {
             ControllerResponse::CreateTopics(results) => {
                 for result in results.iter_mut().filter(|result| !result.error.is_error()) {
-                    *result = TopicCreation::error(&result.name, error, message.to_owned());
+                    *result = CreateTopicResult::error(&result.name, error, message.to_owned());
                 }
             }
             ControllerResponse::CreatePartitions(results) => {
@@ -130,7 +130,7 @@ pub struct ManualAssignment {
 
 /// The result for one topic of a CreateTopics request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct TopicCreation {
+pub struct CreateTopicResult {
     pub name: String,
     /// Zero on an error.
     pub topic_id: TopicId,
@@ -144,9 +144,9 @@ pub struct TopicCreation {
     pub configs: BTreeMap<String, String>,
 }
 
-impl TopicCreation {
-    pub(super) fn error(name: &str, error: KafkaErrorCode, message: String) -> TopicCreation {
-        TopicCreation {
+impl CreateTopicResult {
+    pub(super) fn error(name: &str, error: KafkaErrorCode, message: String) -> CreateTopicResult {
+        CreateTopicResult {
             name: name.to_owned(),
             topic_id: TopicId::ZERO,
             error,
@@ -174,7 +174,7 @@ pub struct TopicReference {
 
 /// The result for one topic of a DeleteTopics request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct TopicDeletion {
+pub struct DeleteTopicResult {
     pub name: Option<String>,
     pub topic_id: TopicId,
     /// `TOPIC_DELETION_DISABLED` is known from v3 on; for older versions, return `INVALID_REQUEST`.
@@ -202,7 +202,7 @@ pub struct GrownTopic {
 
 /// The result for one topic of a CreatePartitions request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct PartitionCreation {
+pub struct CreatePartitionsResult {
     pub name: String,
     pub error: KafkaErrorCode,
     pub message: Option<String>,
@@ -247,7 +247,7 @@ pub struct ConfigOperation {
 
 /// The result for one resource.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct ConfigAlteration {
+pub struct AlterResult {
     pub resource_type: i8,
     pub name: String,
     pub error: KafkaErrorCode,

@@ -61,7 +61,7 @@ impl Driven {
         NewTopic::with_defaults(name, TopicId([self.topic_ids; 16]))
     }
 
-    fn create(&mut self, topics: Vec<NewTopic>) -> Vec<TopicCreation> {
+    fn create(&mut self, topics: Vec<NewTopic>) -> Vec<CreateTopicResult> {
         let request = CreateTopics {
             topics,
             validate_only: false,
@@ -85,7 +85,7 @@ impl Driven {
         topic_id
     }
 
-    fn delete(&mut self, topics: Vec<TopicReference>) -> Vec<TopicDeletion> {
+    fn delete(&mut self, topics: Vec<TopicReference>) -> Vec<DeleteTopicResult> {
         match self.handle(ControllerRequest::DeleteTopics(DeleteTopics { topics })) {
             ControllerResponse::DeleteTopics(results) => results,
             reply => panic!("{reply:?}"),

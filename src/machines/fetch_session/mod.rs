@@ -13,7 +13,6 @@
 //!   records moves to the end, so that the first do not starve the others.
 
 mod cache;
-mod released;
 mod session;
 #[cfg(test)]
 mod tests;

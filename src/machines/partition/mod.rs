@@ -1,6 +1,6 @@
 //! A partition's protocol: what may be appended, when it is acknowledged, what may be read.
 //!
-//! [`Leader`] is a sans-IO machine: `step(now, event, log, effects)`. The shard that owns the
+//! [`Leader`] is a sans-IO machine: `handle(now, event, log, effects)`. The shard that owns the
 //! partition runs its [`LeaderEffect`]s on the log and the connections, and passes the results back
 //! as [`Event`]s. It reads and changes the log's
 //! [`LogState`](ringlog_formats::log_state::LogState), never a file. A replica that does not lead
@@ -31,7 +31,6 @@ mod lanes;
 mod leader;
 mod list_offsets;
 mod mirror;
-mod released;
 mod replication;
 mod transaction_gate;
 
@@ -51,5 +50,4 @@ pub use leader::{Isolation, Leader};
 pub use list_offsets::OffsetPlan;
 pub use list_offsets::OffsetSpec;
 pub use mirror::{CopyFault, CopyStep, GapPolicy, MirrorCursor, SourceFetch};
-pub use released::{Effect, OffsetAnswer, ProduceOutcome};
 pub use transaction_gate::{Admission, TransactionGate, Verdict};

@@ -9,8 +9,10 @@ use bytes::Bytes;
 use ringlog_base::batch::{
     BatchBuilder, BatchHeader, BatchOptions, Codec, Compression, HEAD_SIZE, Producer,
 };
-use ringlog_base::types::{DirectoryId, ErrorCode, Offset, Timestamp, TopicId, TopicPartition};
-use ringlog_formats::log_state::{MetaProperties, ProducerBatch, SequenceCheck};
+use ringlog_base::types::{
+    DirectoryId, KafkaErrorCode, Offset, Timestamp, TopicId, TopicPartition,
+};
+use ringlog_formats::log_state::{MetaProperties, ProducerBatch, SequenceVerdict};
 use ringlog_runtime::io::sim::Random;
 use ringlog_runtime::io::{Reactor, Task};
 use ringlog_storage::log::{
@@ -319,7 +321,10 @@ impl Actor {
             let mut state = self.log.state();
             assert_eq!(state.log_end_offset, base_offset);
             if let Some(producer) = &producer {
-                assert_eq!(state.producers.check(producer), SequenceCheck::New);
+                assert_eq!(
+                    state.producers.check_sequence(producer),
+                    SequenceVerdict::New
+                );
                 state
                     .producers
                     .apply(producer, base_offset, header.max_timestamp);
@@ -434,8 +439,8 @@ impl Actor {
         let is_fenced = later
             .iter()
             .any(|other| other.producer.expect("filtered").producer_epoch > retry.producer_epoch);
-        match self.log.state().producers.check(&retry) {
-            SequenceCheck::Duplicate(found) => {
+        match self.log.state().producers.check_sequence(&retry) {
+            SequenceVerdict::Duplicate(found) => {
                 let in_epoch = later
                     .iter()
                     .filter(|it| it.leader_epoch == batch.leader_epoch);
@@ -446,8 +451,8 @@ impl Actor {
                 assert_eq!(found.base_offset(), batch.base_offset);
                 assert_eq!(found.last_offset, batch.last_offset);
             }
-            SequenceCheck::Refused(ErrorCode::InvalidProducerEpoch) => assert!(is_fenced),
-            SequenceCheck::Refused(ErrorCode::OutOfOrderSequenceNumber) => {
+            SequenceVerdict::Refused(KafkaErrorCode::INVALID_PRODUCER_EPOCH) => assert!(is_fenced),
+            SequenceVerdict::Refused(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) => {
                 assert!(!is_fenced && later.len() >= 5, "a retry was refused");
             }
             other => panic!("a retry of {batch:?} gave {other:?}"),

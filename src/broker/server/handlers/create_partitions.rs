@@ -19,7 +19,7 @@ use ringlog_base::protocol::messages::{
 };
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_base::types::KafkaErrorCode;
-use ringlog_control::controller::{CreatePartitions, GrownTopic, PartitionCreation};
+use ringlog_control::controller::{CreatePartitions, CreatePartitionsResult, GrownTopic};
 use serde_json::json;
 
 use crate::server::authorization::{AclOperation, Resource};
@@ -59,8 +59,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }))
 }
 
-fn failed(topics: &[CreatePartitionsTopic], error: KafkaErrorCode) -> Vec<PartitionCreation> {
-    let results = topics.iter().map(|topic| PartitionCreation {
+fn failed(topics: &[CreatePartitionsTopic], error: KafkaErrorCode) -> Vec<CreatePartitionsResult> {
+    let results = topics.iter().map(|topic| CreatePartitionsResult {
         name: topic.name.to_string(),
         error,
         message: None,
@@ -81,7 +81,7 @@ fn grown_topic(topic: &CreatePartitionsTopic) -> GrownTopic {
     }
 }
 
-fn response(call: &Call, result: PartitionCreation) -> CreatePartitionsTopicResult {
+fn response(call: &Call, result: CreatePartitionsResult) -> CreatePartitionsTopicResult {
     call.count_error(result.error);
     CreatePartitionsTopicResult::default()
         .with_name(TopicName(StrBytes::from_string(result.name)))

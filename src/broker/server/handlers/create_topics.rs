@@ -18,7 +18,7 @@ use ringlog_base::protocol::messages::create_topics_response::{
 use ringlog_base::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use ringlog_base::protocol::{CheckedBody, StrBytes, to_uuid};
 use ringlog_base::types::KafkaErrorCode;
-use ringlog_control::controller::{CreateTopics, ManualAssignment, NewTopic, TopicCreation};
+use ringlog_control::controller::{CreateTopicResult, CreateTopics, ManualAssignment, NewTopic};
 use ringlog_settings::config::{RESTORED_FROM, TopicDescription};
 use serde_json::json;
 
@@ -153,7 +153,7 @@ fn failed(name: &TopicName, error: KafkaErrorCode) -> CreatableTopicResult {
 fn response(
     call: &Call,
     description: &TopicDescription,
-    result: TopicCreation,
+    result: CreateTopicResult,
 ) -> CreatableTopicResult {
     let resource = Resource::Topic(&result.name);
     if !result.error.is_error() && !call.is_permitted(AclOperation::DescribeConfigs, resource) {
@@ -182,7 +182,7 @@ fn response(
 fn configs(
     call: &Call,
     description: &TopicDescription,
-    topic: &TopicCreation,
+    topic: &CreateTopicResult,
 ) -> Vec<CreatableTopicConfigs> {
     let overrides = &topic.configs;
     let factor = topic.replication_factor as usize;

@@ -8,7 +8,7 @@ use ringlog_base::protocol::messages::delete_topics_response::DeletableTopicResu
 use ringlog_base::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use ringlog_base::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
 use ringlog_base::types::{KafkaErrorCode, TopicId};
-use ringlog_control::controller::{DeleteTopics, TopicDeletion, TopicReference};
+use ringlog_control::controller::{DeleteTopicResult, DeleteTopics, TopicReference};
 use serde_json::json;
 
 use crate::server::authorization::{AclOperation, Resource};
@@ -41,7 +41,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         };
         let deleted = deleted.ok_or(CloseReason::Stopping)?;
         let results = deleted.unwrap_or_else(|error| {
-            let failed = topics.into_iter().map(|topic| TopicDeletion {
+            let failed = topics.into_iter().map(|topic| DeleteTopicResult {
                 name: topic.name,
                 topic_id: topic.topic_id,
                 error,
@@ -82,7 +82,7 @@ fn references(call: &Call, request: &DeleteTopicsRequest) -> Vec<TopicReference>
 
 /// Deleting needs DELETE on the cluster, or DESCRIBE and DELETE on the topic. The name for an ID is
 /// revealed only to a client that may describe the topic.
-fn denial(call: &Call, topic: &TopicReference) -> Option<TopicDeletion> {
+fn denial(call: &Call, topic: &TopicReference) -> Option<DeleteTopicResult> {
     if call.is_permitted(AclOperation::Delete, Resource::Cluster) {
         return None;
     }
@@ -93,7 +93,7 @@ fn denial(call: &Call, topic: &TopicReference) -> Option<TopicDeletion> {
     };
     let Some(name) = topic.name.clone().or_else(by_id) else {
         // The controller may know an ID that this broker cannot authorize yet, and must not get it.
-        return (topic.topic_id != TopicId::ZERO).then(|| TopicDeletion {
+        return (topic.topic_id != TopicId::ZERO).then(|| DeleteTopicResult {
             name: None,
             topic_id: topic.topic_id,
             error: KafkaErrorCode::UNKNOWN_TOPIC_ID,
@@ -112,7 +112,7 @@ fn denial(call: &Call, topic: &TopicReference) -> Option<TopicDeletion> {
         (true, false) if is_unknown() => KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         _ => KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
     };
-    Some(TopicDeletion {
+    Some(DeleteTopicResult {
         name: (may_describe || topic.name.is_some()).then_some(name),
         topic_id: topic.topic_id,
         error,
@@ -120,7 +120,7 @@ fn denial(call: &Call, topic: &TopicReference) -> Option<TopicDeletion> {
     })
 }
 
-fn response(call: &Call, result: TopicDeletion) -> DeletableTopicResult {
+fn response(call: &Call, result: DeleteTopicResult) -> DeletableTopicResult {
     let error = match result.error {
         KafkaErrorCode::TOPIC_DELETION_DISABLED
             if call.header.api_version < DELETION_DISABLED_VERSION_MIN =>

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ringlog_base::types::{KafkaErrorCode, Release};
 use ringlog_control::controller::{
-    AlterConfigs, AlterResource, ClusterReply, ClusterRequest, ConfigAlteration, ConfigChange,
+    AlterConfigs, AlterResource, AlterResult, ClusterReply, ClusterRequest, ConfigChange,
     ControllerResponse,
 };
 use ringlog_machines::metadata::ConfigResourceType;
@@ -66,7 +66,7 @@ impl Call {
         &self,
         request: AlterConfigs,
         change: StoreChange,
-    ) -> Option<Result<Vec<ConfigAlteration>, KafkaErrorCode>> {
+    ) -> Option<Result<Vec<AlterResult>, KafkaErrorCode>> {
         let shard = &self.node.shard;
         if change != StoreChange::Sets || !shard.is_cluster() {
             return shard.alter_configs(request).await;

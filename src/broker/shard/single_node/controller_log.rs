@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Release};
 use ringlog_control::controller::{
-    ClusterReply, ClusterRequest, ConfigAlteration, Controller, ControllerRequest,
-    ControllerResponse, DirectorySpace, LogsAhead, MirrorRejection, MirrorRequest,
-    RECORDS_PER_REQUEST_MAX, SecurityRequest, bootstrap_records_at,
+    AlterResult, ClusterReply, ClusterRequest, Controller, ControllerRequest, ControllerResponse,
+    DirectorySpace, LogsAhead, MirrorRejection, MirrorRequest, RECORDS_PER_REQUEST_MAX,
+    SecurityRequest, bootstrap_records_at,
 };
 use ringlog_machines::metadata::{
     AnyRecord, CLIENT_METRICS_RESOURCE_TYPE, ConfigResource, ConfigResourceType,
@@ -541,8 +541,7 @@ fn altered(reply: &ControllerResponse) -> Vec<ConfigResource> {
             GROUP_RESOURCE_TYPE | CLIENT_METRICS_RESOURCE_TYPE
         )
     });
-    let is_topic =
-        |result: &ConfigAlteration| result.resource_type == ConfigResourceType::Topic as i8;
+    let is_topic = |result: &AlterResult| result.resource_type == ConfigResourceType::Topic as i8;
     let resources = altered.map(|result| match is_topic(result) {
         true => ConfigResource::topic(result.name.as_str()),
         false => ConfigResource::cluster(),

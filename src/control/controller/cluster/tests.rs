@@ -270,7 +270,7 @@ impl Cluster {
         reply == ClusterReply::Released(vec![of])
     }
 
-    fn create(&mut self, name: &str, edit: impl FnOnce(&mut NewTopic)) -> TopicCreation {
+    fn create(&mut self, name: &str, edit: impl FnOnce(&mut NewTopic)) -> CreateTopicResult {
         let mut topic = NewTopic::with_defaults(name, TopicId(self.next_id()));
         edit(&mut topic);
         let request = ControllerRequest::CreateTopics(CreateTopics {

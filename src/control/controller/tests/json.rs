@@ -13,7 +13,7 @@ const ERROR: KafkaErrorCode = KafkaErrorCode::POLICY_VIOLATION;
 
 #[test]
 fn topic_responses_keep_their_json() {
-    let created = TopicCreation::error("t", ERROR, "why".to_owned());
+    let created = CreateTopicResult::error("t", ERROR, "why".to_owned());
     check(
         ControllerResponse::CreateTopics(vec![created]),
         concat!(
@@ -21,7 +21,7 @@ fn topic_responses_keep_their_json() {
             r#""message":"why","partition_count":-1,"replication_factor":-1,"configs":{}}]}"#,
         ),
     );
-    let deleted = TopicDeletion {
+    let deleted = DeleteTopicResult {
         name: Some("t".to_owned()),
         topic_id: TopicId::ZERO,
         error: ERROR,
@@ -34,7 +34,7 @@ fn topic_responses_keep_their_json() {
             r#""message":"why"}]}"#,
         ),
     );
-    let grown = PartitionCreation {
+    let grown = CreatePartitionsResult {
         name: "t".to_owned(),
         error: ERROR,
         message: Some("why".to_owned()),
@@ -47,7 +47,7 @@ fn topic_responses_keep_their_json() {
 
 #[test]
 fn other_responses_keep_their_json() {
-    let altered = ConfigAlteration {
+    let altered = AlterResult {
         resource_type: 2,
         name: "t".to_owned(),
         error: ERROR,

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use ringlog_base::types::{KafkaErrorCode, ShardId, TopicId};
 use ringlog_control::controller::{
-    AlterConfigs, ClusterReply, ClusterRequest, ConfigAlteration, ControllerRequest,
-    ControllerResponse, CreatePartitions, CreateTopics, DeleteTopics, PartitionCreation,
-    TopicCreation, TopicDeletion,
+    AlterConfigs, AlterResult, ClusterReply, ClusterRequest, ControllerRequest, ControllerResponse,
+    CreatePartitions, CreatePartitionsResult, CreateTopicResult, CreateTopics, DeleteTopicResult,
+    DeleteTopics,
 };
 use ringlog_machines::metadata::{MetadataDelta, MetadataImage};
 use ringlog_runtime::io::OneshotReceiver;
@@ -104,7 +104,7 @@ impl Shard {
     pub(crate) async fn create_topics(
         &self,
         request: CreateTopics,
-    ) -> Option<Result<Vec<TopicCreation>, KafkaErrorCode>> {
+    ) -> Option<Result<Vec<CreateTopicResult>, KafkaErrorCode>> {
         Some(
             self.control(ControllerRequest::CreateTopics(request))
                 .await?
@@ -116,7 +116,7 @@ impl Shard {
     pub(crate) async fn alter_configs(
         &self,
         request: AlterConfigs,
-    ) -> Option<Result<Vec<ConfigAlteration>, KafkaErrorCode>> {
+    ) -> Option<Result<Vec<AlterResult>, KafkaErrorCode>> {
         let reply = self
             .control(ControllerRequest::AlterConfigs(request))
             .await?;
@@ -130,7 +130,7 @@ impl Shard {
     pub(crate) async fn delete_topics(
         &self,
         request: DeleteTopics,
-    ) -> Option<Result<Vec<TopicDeletion>, KafkaErrorCode>> {
+    ) -> Option<Result<Vec<DeleteTopicResult>, KafkaErrorCode>> {
         let reply = self
             .control(ControllerRequest::DeleteTopics(request))
             .await?;
@@ -144,7 +144,7 @@ impl Shard {
     pub(crate) async fn create_partitions(
         &self,
         request: CreatePartitions,
-    ) -> Option<Result<Vec<PartitionCreation>, KafkaErrorCode>> {
+    ) -> Option<Result<Vec<CreatePartitionsResult>, KafkaErrorCode>> {
         let request = ControllerRequest::CreatePartitions(request);
         let reply = self.control(request).await?;
         Some(reply.map(|reply| match reply {
@@ -188,7 +188,7 @@ impl Shard {
     }
 }
 
-fn created(reply: ControllerResponse) -> Vec<TopicCreation> {
+fn created(reply: ControllerResponse) -> Vec<CreateTopicResult> {
     match reply {
         ControllerResponse::CreateTopics(results) => results,
         other => panic!("CreateTopics was answered with {other:?}"),
