@@ -28,7 +28,7 @@ impl Setting {
             Some(ConfigSource::DynamicBroker) => "broker",
             Some(ConfigSource::DynamicDefaultBroker) => "cluster",
             Some(ConfigSource::StaticBroker) => "file",
-            Some(ConfigSource::Default) | None => "default",
+            _ => "default",
         };
         Setting {
             name: entry.name,

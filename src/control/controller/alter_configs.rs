@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringlog_base::types::{KafkaErrorCode, NodeId};
 use ringlog_machines::metadata::{
-    AnyRecord, CLIENT_METRICS_RESOURCE_TYPE, ConfigRecord, ConfigResource, ConfigResourceType,
-    GROUP_RESOURCE_TYPE, MetadataRecord, validate_topic_name,
+    ConfigRecord, ConfigResource, ConfigResourceType, MetadataRecord, validate_topic_name,
 };
 use ringlog_settings::config::{
     BrokerLevel, InvalidBrokerConfig, Key, Kind, Overrides, StoreKey, alterable_broker_key, table,
@@ -32,16 +31,11 @@ use super::tiering::keep_restore_source;
 /// Why one resource is not changed.
 pub(super) struct Refusal(pub(super) KafkaErrorCode, pub(super) String);
 
-/// A key and its new value, or `None` to restore the default.
-type Change = (String, Option<String>);
-
 impl Controller {
-    /// Without `with_groups`, groups and client metrics are unknown resource types. Only the broker
-    /// `validated` may get new values for the store keys of its listeners.
+    /// Only the broker `validated` may get new values for the store keys of its listeners.
     pub(super) fn alter_configs(
         &self,
         request: AlterConfigs,
-        with_groups: bool,
         validated: Option<NodeId>,
     ) -> Decision {
         let mut room = CONFIGURED_GROUPS_MAX.saturating_sub(self.image.configured_groups().len());
@@ -50,23 +44,16 @@ impl Controller {
         let mut records = Vec::new();
         let mut results = Vec::new();
         for resource in request.resources {
-            let altered = match repeated.contains(&(resource.resource_type, resource.name.clone()))
-            {
-                true => Err(invalid(
+            let is_repeated = repeated.contains(&(resource.resource_type, resource.name.clone()));
+            let altered = match ConfigResourceType::from_code(resource.resource_type) {
+                _ if is_repeated => Err(invalid(
                     "Each resource must appear at most once.".to_owned(),
                 )),
-                false if with_groups && resource.resource_type == GROUP_RESOURCE_TYPE => {
-                    check_names(&resource.change)
-                        .and_then(|()| self.alter_group(&resource, &mut room))
-                }
-                false if with_groups && resource.resource_type == CLIENT_METRICS_RESOURCE_TYPE => {
-                    check_names(&resource.change).and_then(|()| {
-                        self.alter_client_metrics(&resource, &mut subscription_count)
-                    })
-                }
-                false => self
-                    .alter_resource(&resource, validated)
-                    .map(AnyRecord::from_base),
+                Some(ConfigResourceType::Group) => check_names(&resource.change)
+                    .and_then(|()| self.alter_group(&resource, &mut room)),
+                Some(ConfigResourceType::ClientMetrics) => check_names(&resource.change)
+                    .and_then(|()| self.alter_client_metrics(&resource, &mut subscription_count)),
+                _ => self.alter_resource(&resource, validated),
             };
             let refused = altered.map(|altered| records.extend(altered)).err();
             let (error, message) = match refused {
@@ -128,15 +115,7 @@ impl Controller {
         };
         let storable = self.image.check_storable(&current, &wanted);
         storable.map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
-        let changes = changes(&current, wanted);
-        let records = changes.into_iter().map(|(key, value)| {
-            MetadataRecord::Config(ConfigRecord {
-                resource: resource.clone(),
-                key,
-                value,
-            })
-        });
-        Ok(records.collect())
+        Ok(config_records(&resource, &current, wanted))
     }
 
     fn resource_of(&self, resource: &AlterResource) -> Result<Target, Refusal> {
@@ -363,13 +342,24 @@ pub(super) fn wanted(
     }
 }
 
-/// Returns the changes that turn `current` into `wanted`.
-pub(super) fn changes(current: &Overrides, wanted: Overrides) -> Vec<Change> {
+/// Returns the records that turn a resource's `current` overrides into `wanted`.
+pub(super) fn config_records(
+    resource: &ConfigResource,
+    current: &Overrides,
+    wanted: Overrides,
+) -> Vec<MetadataRecord> {
     let gone = current.keys().filter(|name| !wanted.contains_key(*name));
     let gone: BTreeMap<String, Option<String>> = gone.map(|name| (name.clone(), None)).collect();
     let set = wanted
         .into_iter()
         .filter(|(name, value)| current.get(name) != Some(value))
         .map(|(name, value)| (name, Some(value)));
-    gone.into_iter().chain(set).collect()
+    let records = gone.into_iter().chain(set).map(|(key, value)| {
+        MetadataRecord::Config(ConfigRecord {
+            resource: resource.clone(),
+            key,
+            value,
+        })
+    });
+    records.collect()
 }

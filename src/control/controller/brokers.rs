@@ -4,15 +4,10 @@ use ringlog_base::types::{KafkaErrorCode, Release};
 use ringlog_machines::metadata::{FeatureRecord, MetadataRecord, RegisterBroker};
 
 use super::machine::Controller;
-use super::request::{BaseDecision, ControllerResponse};
+use super::request::{ControllerResponse, Decision};
 
-/// The first batch of an empty metadata log.
-pub fn bootstrap_records() -> Vec<MetadataRecord> {
-    bootstrap_records_at(Release::CURRENT)
-}
-
-/// Like [`bootstrap_records`], with the feature levels of `release`.
-pub fn bootstrap_records_at(release: Release) -> Vec<MetadataRecord> {
+/// Returns the first batch of an empty metadata log, with the feature levels of `release`.
+pub fn bootstrap_records(release: Release) -> Vec<MetadataRecord> {
     let kraft = FeatureRecord {
         name: "kraft.version".into(),
         level: 1,
@@ -23,13 +18,13 @@ pub fn bootstrap_records_at(release: Release) -> Vec<MetadataRecord> {
 
 impl Controller {
     /// Replaying the registration bumps the leader epochs: see [`RegisterBroker`].
-    pub(super) fn register_broker(&self, request: RegisterBroker) -> BaseDecision {
+    pub(super) fn register_broker(&self, request: RegisterBroker) -> Decision {
         let last = self.image.broker(request.node_id);
         if last.is_some_and(|last| request.broker_epoch <= last.broker_epoch) {
             let stale = Err(KafkaErrorCode::INVALID_REQUEST);
             return Controller::answer(ControllerResponse::RegisterBroker(stale));
         }
-        BaseDecision {
+        Decision {
             records: vec![MetadataRecord::RegisterBroker(request)],
             reply: ControllerResponse::RegisterBroker(Ok(())),
         }

@@ -5,7 +5,7 @@ use ringlog_base::types::{LeaderEpoch, PartitionIndex, TopicIdPartition};
 use ringlog_machines::metadata::{MetadataRecord, ProducerIdsRecord};
 
 use super::machine::Controller;
-use super::request::{BaseDecision, ControllerResponse, LogsAhead};
+use super::request::{ControllerResponse, Decision, LogsAhead};
 
 /// The most restarts between a backup of the metadata log and now. An epoch that is further ahead
 /// is corrupt, and would exhaust the epochs.
@@ -48,7 +48,7 @@ impl Controller {
     }
 
     /// Raises only the epochs and the producer ID in which the metadata lags the logs.
-    pub(super) fn catch_up(&self, ahead: &LogsAhead) -> BaseDecision {
+    pub(super) fn catch_up(&self, ahead: &LogsAhead) -> Decision {
         let partitions = ahead
             .leader_epochs
             .iter()
@@ -63,7 +63,7 @@ impl Controller {
                 next_producer_id: ahead.next_producer_id,
             }));
         }
-        BaseDecision {
+        Decision {
             records,
             reply: ControllerResponse::CatchUp,
         }

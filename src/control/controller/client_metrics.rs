@@ -1,11 +1,11 @@
 //! Changes to the subscriptions to client telemetry. One without any key does not exist.
 
 use ringlog_base::types::{KafkaErrorCode, Release};
-use ringlog_machines::metadata::{AnyRecord, ClientMetricsRecord};
+use ringlog_machines::metadata::{ConfigResource, MetadataRecord};
 use ringlog_settings::config::Overrides;
 use ringlog_settings::config::client_metrics::{self, Subscription, TEXT_SIZE_MAX};
 
-use super::alter_configs::{Refusal, changes, invalid, wanted};
+use super::alter_configs::{Refusal, config_records, invalid, wanted};
 use super::machine::Controller;
 use super::request::AlterResource;
 
@@ -18,7 +18,7 @@ impl Controller {
         &self,
         resource: &AlterResource,
         count: &mut usize,
-    ) -> Result<Vec<AnyRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
         let name = resource.name.as_str();
         if !(1..=TEXT_SIZE_MAX).contains(&name.len()) {
             return Err(invalid(format!(
@@ -40,13 +40,7 @@ impl Controller {
             }
             *count += 1;
         }
-        let records = changes(&current, wanted).into_iter().map(|(key, value)| {
-            AnyRecord::ClientMetrics(ClientMetricsRecord {
-                name: name.into(),
-                key,
-                value,
-            })
-        });
-        Ok(records.collect())
+        let subscription = ConfigResource::client_metrics(name);
+        Ok(config_records(&subscription, &current, wanted))
     }
 }

@@ -11,7 +11,7 @@ use super::internal_topics::check_may_grow;
 use super::machine::Controller;
 use super::placement::{Placement, Refusal};
 use super::request::{
-    BaseDecision, ControllerResponse, CreatePartitions, CreatePartitionsResult, GrownTopic,
+    ControllerResponse, CreatePartitions, CreatePartitionsResult, Decision, GrownTopic,
 };
 
 impl Controller {
@@ -20,7 +20,7 @@ impl Controller {
         &self,
         request: CreatePartitions,
         mut placer: DirectoryPlacer,
-    ) -> BaseDecision {
+    ) -> Decision {
         let (topics, duplicates) = split_duplicates(request.topics);
         let mut results = Vec::new();
         for name in duplicates {
@@ -53,7 +53,7 @@ impl Controller {
         if request.validate_only {
             records.clear();
         }
-        BaseDecision {
+        Decision {
             records,
             reply: ControllerResponse::CreatePartitions(results),
         }

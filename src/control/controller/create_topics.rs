@@ -13,7 +13,7 @@ use super::directories::DirectoryPlacer;
 use super::internal_topics::add_cleanup_settings;
 use super::machine::Controller;
 use super::placement::{Placement, Refusal};
-use super::request::{BaseDecision, ControllerResponse, CreateTopicResult, CreateTopics, NewTopic};
+use super::request::{ControllerResponse, CreateTopicResult, CreateTopics, Decision, NewTopic};
 
 /// The most records of one request, and so of one atomic batch (Kafka's `MAX_RECORDS_PER_USER_OP`).
 /// A request for more partitions is rejected before it reserves memory.
@@ -27,7 +27,7 @@ impl Controller {
         &self,
         request: CreateTopics,
         mut placer: DirectoryPlacer,
-    ) -> BaseDecision {
+    ) -> Decision {
         let (topics, duplicates) = split_duplicates(request.topics);
         let refuse_all = self.too_many_partitions(&topics);
         let mut records = Vec::new();
@@ -55,7 +55,7 @@ impl Controller {
         if request.validate_only {
             records.clear();
         }
-        BaseDecision {
+        Decision {
             records,
             reply: ControllerResponse::CreateTopics(results),
         }
@@ -65,7 +65,7 @@ impl Controller {
         &self,
         topics: Vec<(String, TopicId)>,
         mut placer: DirectoryPlacer,
-    ) -> BaseDecision {
+    ) -> Decision {
         let mut records = Vec::new();
         let mut results = Vec::new();
         let mut seen = BTreeSet::new();
@@ -104,7 +104,7 @@ impl Controller {
                 CreateTopicResult::error(&topic.name, error, message)
             }));
         }
-        BaseDecision {
+        Decision {
             records,
             reply: ControllerResponse::CreateTopics(results),
         }

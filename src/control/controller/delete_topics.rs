@@ -7,11 +7,11 @@ use ringlog_machines::metadata::{MetadataRecord, RemoveTopicRecord};
 
 use super::machine::Controller;
 use super::request::{
-    BaseDecision, ControllerResponse, DeleteTopicResult, DeleteTopics, TopicReference,
+    ControllerResponse, Decision, DeleteTopicResult, DeleteTopics, TopicReference,
 };
 
 impl Controller {
-    pub(super) fn delete_topics(&self, request: DeleteTopics) -> BaseDecision {
+    pub(super) fn delete_topics(&self, request: DeleteTopics) -> Decision {
         let mut records = Vec::new();
         let results = match self.config.delete_topic_enable {
             true => {
@@ -24,7 +24,7 @@ impl Controller {
             }
             false => request.topics.into_iter().map(deletion_disabled).collect(),
         };
-        BaseDecision {
+        Decision {
             records,
             reply: ControllerResponse::DeleteTopics(results),
         }

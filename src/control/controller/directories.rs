@@ -11,7 +11,7 @@ use ringlog_machines::metadata::{MetadataImage, MetadataRecord};
 use serde::{Deserialize, Serialize};
 
 use super::machine::Controller;
-use super::request::{BaseDecision, ControllerResponse};
+use super::request::{ControllerResponse, Decision};
 
 /// A log directory that takes new partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -96,10 +96,7 @@ fn has_more_room(a: &(DirectorySpace, u64), b: &(DirectorySpace, u64)) -> bool {
 impl Controller {
     /// Records where this node has found partitions that the metadata has elsewhere or nowhere
     /// (Kafka's AssignReplicasToDirs, KIP-858). Unknown partitions are skipped.
-    pub(super) fn assign_directories(
-        &self,
-        found: &[(TopicIdPartition, DirectoryId)],
-    ) -> BaseDecision {
+    pub(super) fn assign_directories(&self, found: &[(TopicIdPartition, DirectoryId)]) -> Decision {
         let node_id = self.config.node_id;
         let records = found.iter().filter_map(|&(of, directory)| {
             let partition = self.image.partition(of)?;
@@ -108,7 +105,7 @@ impl Controller {
             let record = || MetadataRecord::Partition(partition.assigned(of, node_id, directory));
             (is_new && is_ours).then(record)
         });
-        BaseDecision {
+        Decision {
             records: records.collect(),
             reply: ControllerResponse::AssignDirectories,
         }

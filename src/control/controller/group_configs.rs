@@ -1,12 +1,10 @@
 //! Changes to the settings of groups. As in Kafka, they exist independently of the group.
 
-use std::sync::Arc;
-
 use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::metadata::{AnyRecord, GroupConfigRecord};
+use ringlog_machines::metadata::{ConfigResource, MetadataRecord};
 use ringlog_settings::config::{VALUE_SIZE_MAX, group_overrides};
 
-use super::alter_configs::{Refusal, changes, invalid, wanted};
+use super::alter_configs::{Refusal, config_records, invalid, wanted};
 use super::machine::Controller;
 use super::request::AlterResource;
 
@@ -19,7 +17,7 @@ impl Controller {
         &self,
         resource: &AlterResource,
         room: &mut usize,
-    ) -> Result<Vec<AnyRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
         if resource.name.is_empty() {
             let message = "Default group resources are not allowed.";
             return Err(invalid(message.to_owned()));
@@ -44,14 +42,7 @@ impl Controller {
                 Refusal(KafkaErrorCode::POLICY_VIOLATION, message)
             })?;
         }
-        let group_id: Arc<str> = resource.name.as_str().into();
-        let records = changes(&current, wanted).into_iter().map(|(key, value)| {
-            AnyRecord::GroupConfig(GroupConfigRecord {
-                group_id: Arc::clone(&group_id),
-                key,
-                value,
-            })
-        });
-        Ok(records.collect())
+        let group = ConfigResource::group(resource.name.as_str());
+        Ok(config_records(&group, &current, wanted))
     }
 }

@@ -4,16 +4,16 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ringlog_base::types::{LeaderEpoch, Monotonic};
+use ringlog_base::types::LeaderEpoch;
 use ringlog_machines::metadata::{
-    AnyRecord, ApplyError, ClusterRecord, ConfigResourceType, MetadataDelta, MetadataImage,
-    MetadataRecord, SecurityState, collision_key,
+    ApplyError, ClusterRecord, ConfigResourceType, MetadataDelta, MetadataImage, MetadataRecord,
+    SecurityState, collision_key,
 };
 use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig};
 
 use super::cluster::{ClusterSettings, SoftState};
 use super::directories::{DirectoryPlacer, DirectorySpace};
-use super::request::{BaseDecision, ControllerRequest, ControllerResponse, Decision};
+use super::request::{ControllerRequest, ControllerResponse, Decision};
 
 /// Turns requests into metadata records. Lives on shard 0.
 ///
@@ -68,17 +68,8 @@ impl Controller {
     }
 
     /// Decides a request. Nothing changes until its records are replayed. `directories` are those
-    /// of this node that take new partitions. The time is part of every machine's signature, but no
-    /// request to a single node depends on it yet.
-    ///
-    /// A [`BaseDecision`] cannot hold the settings of groups, so changes to them are rejected here.
-    #[doc(hidden)]
-    pub fn evaluate(
-        &self,
-        _now: Monotonic,
-        directories: &[DirectorySpace],
-        request: ControllerRequest,
-    ) -> BaseDecision {
+    /// of this node that accept new partitions.
+    pub fn decide(&self, directories: &[DirectorySpace], request: ControllerRequest) -> Decision {
         let placer = || self.directory_placer(directories);
         match request {
             ControllerRequest::CreateTopics(request) => self.create_topics(request, placer()),
@@ -90,10 +81,9 @@ impl Controller {
                 self.create_partitions(request, placer())
             }
             ControllerRequest::AlterConfigs(request) => {
-                let Decision { records, reply } = self.alter_configs(request, false, None);
-                let records = records.iter().filter_map(AnyRecord::as_base);
-                let records = records.cloned().collect();
-                BaseDecision { records, reply }
+                // The handler of a single node has validated its store keys.
+                let validated = self.cluster.is_none().then_some(self.config.node_id);
+                self.alter_configs(request, validated)
             }
             ControllerRequest::AllocateProducerIds(now) => self.allocate_producer_ids(now),
             ControllerRequest::RegisterBroker(request) => self.register_broker(request),
@@ -106,49 +96,6 @@ impl Controller {
         match self.cluster {
             Some(_) => self.cluster_directory_placer(),
             None => DirectoryPlacer::new(directories, &self.image, self.config.node_id),
-        }
-    }
-
-    /// Like [`Controller::evaluate`], for every record type. The broker uses this one.
-    #[doc(hidden)]
-    pub fn decide(
-        &self,
-        now: Monotonic,
-        directories: &[DirectorySpace],
-        request: ControllerRequest,
-    ) -> Decision {
-        match request {
-            ControllerRequest::AlterConfigs(request) => {
-                // The handler of a single node has validated its store keys.
-                let validated = self.cluster.is_none().then_some(self.config.node_id);
-                self.alter_configs(request, true, validated)
-            }
-            request => {
-                let BaseDecision { records, reply } = self.evaluate(now, directories, request);
-                let records = AnyRecord::from_base(records);
-                Decision { records, reply }
-            }
-        }
-    }
-
-    /// Like [`Controller::replay`], for every record type.
-    #[doc(hidden)]
-    pub fn replay_any(
-        &mut self,
-        record: &AnyRecord,
-        delta: &mut MetadataDelta,
-    ) -> Result<(), ApplyError> {
-        match record {
-            AnyRecord::Base(record) => self.replay(record, delta),
-            AnyRecord::Cluster(ClusterRecord::LatestEpoch(epoch)) => {
-                self.latest_epoch = self.latest_epoch.max(Some(*epoch));
-                Ok(())
-            }
-            AnyRecord::GroupConfig(_)
-            | AnyRecord::ClientMetrics(_)
-            | AnyRecord::Cluster(_)
-            | AnyRecord::Security(_)
-            | AnyRecord::Mirror(_) => self.image.apply_any(record, delta),
         }
     }
 
@@ -169,6 +116,9 @@ impl Controller {
             MetadataRecord::Partition(record) => self.latest_epoch.max(Some(record.leader_epoch)),
             // A registration bumps the epochs of the partitions that the broker leads.
             MetadataRecord::RegisterBroker(_) => self.latest_epoch.map(|e| e.saturating_add(1)),
+            MetadataRecord::Cluster(ClusterRecord::LatestEpoch(epoch)) => {
+                self.latest_epoch.max(Some(*epoch))
+            }
             _ => self.latest_epoch,
         };
         if let MetadataRecord::Config(record) = record
@@ -194,9 +144,9 @@ impl Controller {
         Ok(())
     }
 
-    /// An outcome that changes nothing.
-    pub(super) fn answer(reply: ControllerResponse) -> BaseDecision {
-        BaseDecision {
+    /// A decision that changes nothing.
+    pub(super) fn answer(reply: ControllerResponse) -> Decision {
+        Decision {
             records: Vec::new(),
             reply,
         }

@@ -44,7 +44,6 @@ pub use balance::{
     counts, racks,
 };
 pub use brokers::bootstrap_records;
-pub use brokers::bootstrap_records_at;
 pub use cluster::{
     BrokerHealth, BrokerLag, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
     LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault, SlowBroker,

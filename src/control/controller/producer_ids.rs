@@ -9,7 +9,7 @@ use ringlog_base::types::{KafkaErrorCode, Timestamp};
 use ringlog_machines::metadata::{MetadataRecord, ProducerIdsRecord};
 
 use super::machine::Controller;
-use super::request::{BaseDecision, ControllerResponse, ProducerIdBlock};
+use super::request::{ControllerResponse, Decision, ProducerIdBlock};
 
 /// Ids in a block: a shard asks the controller once for this many producers.
 pub const PRODUCER_ID_BLOCK_SIZE: i64 = 1000;
@@ -18,7 +18,7 @@ impl Controller {
     /// A block is spent when its record is durable, whether the shard uses it or not: an id is
     /// never handed out twice. `now` is the wall clock. If it has gone back, the metadata's next ID
     /// applies.
-    pub(super) fn allocate_producer_ids(&self, now: Timestamp) -> BaseDecision {
+    pub(super) fn allocate_producer_ids(&self, now: Timestamp) -> Decision {
         let of_now = now.checked_mul(PRODUCER_ID_BLOCK_SIZE).unwrap_or(0);
         let first = self.image.next_producer_id().max(of_now);
         let Some(next_producer_id) = first.checked_add(PRODUCER_ID_BLOCK_SIZE) else {
@@ -29,7 +29,7 @@ impl Controller {
             first,
             count: PRODUCER_ID_BLOCK_SIZE,
         };
-        BaseDecision {
+        Decision {
             records: vec![MetadataRecord::ProducerIds(ProducerIdsRecord {
                 next_producer_id,
             })],

@@ -6,7 +6,7 @@ use ringlog_base::types::{
     DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, PartitionIndex, ProducerId, Timestamp,
     TopicId, TopicIdPartition,
 };
-use ringlog_machines::metadata::{AnyRecord, MetadataRecord, RegisterBroker};
+use ringlog_machines::metadata::{MetadataRecord, RegisterBroker};
 use serde::{Deserialize, Serialize};
 
 /// A request to the controller.
@@ -72,14 +72,8 @@ impl ControllerResponse {
 /// Records to append as one atomic batch (perhaps none), and the reply to send once they are
 /// durable and replayed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct BaseDecision {
-    pub records: Vec<MetadataRecord>,
-    pub reply: ControllerResponse,
-}
-
-/// A [`BaseDecision`] that can hold every record type.
 pub struct Decision {
-    pub records: Vec<AnyRecord>,
+    pub records: Vec<MetadataRecord>,
     pub reply: ControllerResponse,
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ringlog_base::types::{KafkaErrorCode, Timestamp};
-use ringlog_machines::metadata::{AnyRecord, DelegationToken, SecurityRecord, SecurityState};
+use ringlog_machines::metadata::{DelegationToken, MetadataRecord, SecurityRecord, SecurityState};
 use ringlog_settings::security::acl::{Acl, AclFilter};
 use ringlog_settings::security::scram::CredentialId;
 use serde::{Deserialize, Serialize};
@@ -67,7 +67,7 @@ impl Controller {
     pub fn decide_security(
         &self,
         request: SecurityRequest,
-    ) -> (Vec<AnyRecord>, Vec<SecurityResult>) {
+    ) -> (Vec<MetadataRecord>, Vec<SecurityResult>) {
         let before = self.image.security();
         let mut draft = SecurityDraft {
             state: before.clone(),
@@ -157,7 +157,7 @@ fn policy_violation(message: String) -> (i16, String) {
 /// The state after the accepted parts of a request.
 struct SecurityDraft {
     state: SecurityState,
-    records: Vec<AnyRecord>,
+    records: Vec<MetadataRecord>,
 }
 
 impl SecurityDraft {
@@ -170,7 +170,7 @@ impl SecurityDraft {
     /// Removes the tokens of each user whose last credential the draft deletes.
     fn revoke_tokens_of_deleted_users(&mut self) {
         let deleted = self.records.iter().filter_map(|record| match record {
-            AnyRecord::Security(SecurityRecord::Credential { user, .. })
+            MetadataRecord::Security(SecurityRecord::Credential { user, .. })
                 if !self.state.credentials.contains_key(user.as_str()) =>
             {
                 Some(format!("User:{user}"))
@@ -216,7 +216,7 @@ impl SecurityDraft {
     fn add(&mut self, record: SecurityRecord) {
         if self.state.is_changed_by(&record) {
             self.state.apply(&record);
-            self.records.push(AnyRecord::Security(record));
+            self.records.push(MetadataRecord::Security(record));
         }
     }
 

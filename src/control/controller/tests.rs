@@ -6,7 +6,7 @@ mod json;
 
 use std::sync::Arc;
 
-use ringlog_base::types::{DirectoryId, KafkaErrorCode, Monotonic, TopicId, TopicIdPartition};
+use ringlog_base::types::{DirectoryId, KafkaErrorCode, Release, TopicId, TopicIdPartition};
 use ringlog_machines::metadata::{ConfigResource, MetadataDelta, MetadataRecord, RegisterBroker};
 use ringlog_settings::config::BrokerConfig;
 
@@ -45,9 +45,7 @@ impl Driven {
     }
 
     fn handle(&mut self, request: ControllerRequest) -> ControllerResponse {
-        let outcome = self
-            .controller
-            .evaluate(Monotonic(0), &self.directories, request);
+        let outcome = self.controller.decide(&self.directories, request);
         let mut delta = MetadataDelta::default();
         for record in &outcome.records {
             let decoded = MetadataRecord::decode(&record.encode()).expect("decodes");
@@ -428,7 +426,7 @@ fn validate_only_answers_and_changes_nothing() {
         topics: vec![driven.topic("a")],
         validate_only: true,
     });
-    let outcome = driven.controller.evaluate(Monotonic(0), &[], request);
+    let outcome = driven.controller.decide(&[], request);
     assert!(outcome.records.is_empty());
     let ControllerResponse::CreateTopics(results) = outcome.reply else {
         panic!("{:?}", outcome.reply);
@@ -607,7 +605,7 @@ fn no_producer_id_is_handed_out_twice() {
         successor.replay(&record, &mut delta).expect("fits");
     }
     let request = ControllerRequest::AllocateProducerIds(0);
-    let outcome = successor.evaluate(Monotonic(0), &[], request);
+    let outcome = successor.decide(&[], request);
     let ControllerResponse::AllocateProducerIds(Ok(block)) = outcome.reply else {
         panic!("{:?}", outcome.reply);
     };
@@ -655,7 +653,7 @@ fn partitions_are_led_in_later_epochs_than_an_earlier_start_has_noted() {
 #[test]
 fn a_new_cluster_has_kafkas_features() {
     let mut driven = Driven::new();
-    for record in bootstrap_records() {
+    for record in bootstrap_records(Release::CURRENT) {
         let mut delta = MetadataDelta::default();
         driven.controller.replay(&record, &mut delta).expect("fits");
     }
@@ -754,7 +752,7 @@ fn a_partition_that_was_found_elsewhere_is_recorded_there_once() {
     driven.handle(found(3, 0));
     assert_eq!((driven.places("moved"), epoch(&driven)), (vec![3], (0, 1)));
     let unchanged = |request| {
-        let outcome = driven.controller.evaluate(Monotonic(0), &[], request);
+        let outcome = driven.controller.decide(&[], request);
         outcome.records.is_empty()
     };
     assert!(unchanged(found(3, 0)));

@@ -79,7 +79,8 @@ pub struct BrokerStatus {
     pub directories: Vec<DirectoryId>,
 }
 
-/// The state of a partition that the public `PartitionImage` has no fields for.
+/// The state of a partition that only a cluster has. It has its own record, and is stored only
+/// while it differs from the default.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PartitionExtra {
     /// Eligible leader replicas (KIP-966): outside the ISR, but with every committed record. The

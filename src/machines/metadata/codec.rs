@@ -7,6 +7,9 @@
 //!
 //! A partition has version 1 as soon as one of its replicas has a directory; its directories' ids
 //! follow, one for each replica.
+//!
+//! The settings of groups and of client metrics each have a record type of their own, which omits
+//! the resource type.
 
 mod cluster;
 mod mirror;
@@ -17,9 +20,8 @@ use std::sync::Arc;
 use ringlog_base::types::{ByteReader, DirectoryId, ReadFault, Release, TopicId};
 
 use super::record::{
-    AnyRecord, ClientMetricsRecord, ConfigRecord, ConfigResource, ConfigResourceType, Endpoint,
-    FeatureRecord, GroupConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord,
-    RegisterBroker, RemoveTopicRecord, TopicRecord,
+    ConfigRecord, ConfigResource, ConfigResourceType, Endpoint, FeatureRecord, MetadataRecord,
+    PartitionRecord, ProducerIdsRecord, RegisterBroker, RemoveTopicRecord, TopicRecord,
 };
 pub use cluster::{encode_entry, split_entry};
 pub use security::may_hold_scram_keys;
@@ -94,13 +96,7 @@ impl MetadataRecord {
                 out.kind(REMOVE_TOPIC);
                 out.id(&record.topic_id.0);
             }
-            MetadataRecord::Config(record) => {
-                out.kind(CONFIG);
-                out.unsigned(record.resource.resource_type as u64);
-                out.string(&record.resource.name);
-                out.string(&record.key);
-                out.optional_string(record.value.as_deref());
-            }
+            MetadataRecord::Config(record) => out.config(record),
             MetadataRecord::ProducerIds(record) => {
                 out.kind(PRODUCER_IDS);
                 out.signed(record.next_producer_id);
@@ -114,6 +110,9 @@ impl MetadataRecord {
                 out.string(&record.name);
                 out.signed(i64::from(record.level));
             }
+            MetadataRecord::Cluster(record) => out.cluster_record(record),
+            MetadataRecord::Security(record) => out.security_record(record),
+            MetadataRecord::Mirror(record) => out.mirror_record(record),
         }
         out.0
     }
@@ -121,112 +120,38 @@ impl MetadataRecord {
     /// The record in `bytes`, which must hold it and nothing else. Never reserves more memory than
     /// `bytes` has.
     pub fn decode(bytes: &[u8]) -> Result<MetadataRecord, RecordError> {
-        decode(
-            bytes,
-            |kind| matches!(kind, TOPIC..=FEATURE),
-            Reader::record,
-        )
-    }
-}
-
-impl AnyRecord {
-    pub fn encode(&self) -> Vec<u8> {
-        let mut out = Writer(vec![FRAME_VERSION]);
-        match self {
-            AnyRecord::Base(record) => return record.encode(),
-            AnyRecord::Cluster(record) => out.cluster_record(record),
-            AnyRecord::Mirror(record) => out.mirror_record(record),
-            AnyRecord::Security(record) => out.security_record(record),
-            AnyRecord::ClientMetrics(record) => {
-                out.kind(CLIENT_METRICS);
-                out.string(&record.name);
-                out.string(&record.key);
-                out.optional_string(record.value.as_deref());
-            }
-            AnyRecord::GroupConfig(record) => {
-                out.kind(GROUP_CONFIG);
-                out.string(&record.group_id);
-                out.string(&record.key);
-                out.optional_string(record.value.as_deref());
-            }
+        let mut input = Reader(bytes);
+        let frame = input.u8()?;
+        if frame != FRAME_VERSION {
+            return Err(RecordError::UnknownFrame(frame));
         }
-        out.0
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<AnyRecord, RecordError> {
-        decode(
-            bytes,
-            |kind| {
-                matches!(
-                    kind,
-                    TOPIC
-                        ..=mirror::LAST_KIND
-                            | CLIENT_METRICS
-                            | TOKEN
-                            | REMOVE_TOKEN
-                            | cluster::DEGRADATION
-                )
-            },
-            |input, kind, version| match kind {
-                security::FIRST_KIND..=security::LAST_KIND | TOKEN | REMOVE_TOKEN => {
-                    input.security_record(kind).map(AnyRecord::Security)
-                }
-                cluster::FIRST_KIND..=cluster::LAST_KIND
-                | cluster::CORDON
-                | cluster::WITHDRAWAL
-                | cluster::DEGRADATION => {
-                    input.cluster_record(kind, version).map(AnyRecord::Cluster)
-                }
-                mirror::FIRST_KIND..=mirror::LAST_KIND => {
-                    input.mirror_record(kind, version).map(AnyRecord::Mirror)
-                }
-                CLIENT_METRICS => Ok(AnyRecord::ClientMetrics(ClientMetricsRecord {
-                    name: input.string()?,
-                    key: input.string()?.to_string(),
-                    value: input.optional_string()?.map(|value| value.to_string()),
-                })),
-                GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
-                    group_id: input.string()?,
-                    key: input.string()?.to_string(),
-                    value: input.optional_string()?.map(|value| value.to_string()),
-                })),
-                _ => input.record(kind, version).map(AnyRecord::Base),
-            },
-        )
+        let kind = input.unsigned()?;
+        let version_max = version_max(kind).ok_or(RecordError::UnknownType(kind))?;
+        let version = input.unsigned()?;
+        if version > version_max {
+            return Err(RecordError::UnknownVersion { kind, version });
+        }
+        let record = input.record(kind, version)?;
+        match input.0.len() {
+            0 => Ok(record),
+            left => Err(RecordError::TrailingBytes(left)),
+        }
     }
 }
 
-/// Checks the frame of a record whose type passes `is_known`. `fields` gets its type and
-/// version, and reads the rest.
-fn decode<'a, T>(
-    bytes: &'a [u8],
-    is_known: fn(u64) -> bool,
-    fields: impl FnOnce(&mut Reader<'a>, u64, u64) -> Result<T, RecordError>,
-) -> Result<T, RecordError> {
-    let mut input = Reader(bytes);
-    let frame = input.u8()?;
-    if frame != FRAME_VERSION {
-        return Err(RecordError::UnknownFrame(frame));
-    }
-    let kind = input.unsigned()?;
-    if !is_known(kind) {
-        return Err(RecordError::UnknownType(kind));
-    }
-    let version = input.unsigned()?;
-    let known = match kind {
-        PARTITION => PARTITION_VERSION_DIRECTORIES,
-        cluster::PARTITION_EXTRA => cluster::EXTRA_VERSION_PIN,
-        mirror::MIRROR | mirror::TOPIC => mirror::VERSION_WAIVERS,
-        FEATURE => feature_version(Release::CURRENT),
-        _ => RECORD_VERSION,
-    };
-    if version > known {
-        return Err(RecordError::UnknownVersion { kind, version });
-    }
-    let record = fields(&mut input, kind, version)?;
-    match input.0.len() {
-        0 => Ok(record),
-        left => Err(RecordError::TrailingBytes(left)),
+/// Returns the highest version of a record type that this release reads, if it knows the type.
+fn version_max(kind: u64) -> Option<u64> {
+    match kind {
+        PARTITION => Some(PARTITION_VERSION_DIRECTORIES),
+        cluster::PARTITION_EXTRA => Some(cluster::EXTRA_VERSION_PIN),
+        mirror::MIRROR | mirror::TOPIC => Some(mirror::VERSION_WAIVERS),
+        FEATURE => Some(feature_version(Release::CURRENT)),
+        TOPIC..=mirror::LAST_KIND
+        | CLIENT_METRICS
+        | TOKEN
+        | REMOVE_TOKEN
+        | cluster::DEGRADATION => Some(RECORD_VERSION),
+        _ => None,
     }
 }
 
@@ -304,6 +229,20 @@ impl Writer {
         }
     }
 
+    fn config(&mut self, record: &ConfigRecord) {
+        match record.resource.resource_type {
+            resource_type @ (ConfigResourceType::Topic | ConfigResourceType::Broker) => {
+                self.kind(CONFIG);
+                self.unsigned(resource_type as u64);
+            }
+            ConfigResourceType::ClientMetrics => self.kind(CLIENT_METRICS),
+            ConfigResourceType::Group => self.kind(GROUP_CONFIG),
+        }
+        self.string(&record.resource.name);
+        self.string(&record.key);
+        self.optional_string(record.value.as_deref());
+    }
+
     fn broker(&mut self, record: &RegisterBroker) {
         self.signed(i64::from(record.node_id));
         self.id(&record.incarnation_id);
@@ -348,14 +287,7 @@ impl Reader<'_> {
             REMOVE_TOPIC => MetadataRecord::RemoveTopic(RemoveTopicRecord {
                 topic_id: self.topic_id()?,
             }),
-            CONFIG => MetadataRecord::Config(ConfigRecord {
-                resource: ConfigResource {
-                    resource_type: self.resource_type()?,
-                    name: self.string()?,
-                },
-                key: self.string()?.to_string(),
-                value: self.optional_string()?.map(|value| value.to_string()),
-            }),
+            CONFIG | GROUP_CONFIG | CLIENT_METRICS => MetadataRecord::Config(self.config(kind)?),
             PRODUCER_IDS => MetadataRecord::ProducerIds(ProducerIdsRecord {
                 next_producer_id: self.signed("next_producer_id")?,
             }),
@@ -364,7 +296,33 @@ impl Reader<'_> {
                 name: self.string()?,
                 level: self.signed("level")?,
             }),
+            security::FIRST_KIND..=security::LAST_KIND | TOKEN | REMOVE_TOKEN => {
+                MetadataRecord::Security(self.security_record(kind)?)
+            }
+            cluster::FIRST_KIND..=cluster::LAST_KIND
+            | cluster::CORDON
+            | cluster::WITHDRAWAL
+            | cluster::DEGRADATION => MetadataRecord::Cluster(self.cluster_record(kind, version)?),
+            mirror::FIRST_KIND..=mirror::LAST_KIND => {
+                MetadataRecord::Mirror(self.mirror_record(kind, version)?)
+            }
             _ => return Err(RecordError::UnknownType(kind)),
+        })
+    }
+
+    fn config(&mut self, kind: u64) -> Result<ConfigRecord, RecordError> {
+        let resource_type = match kind {
+            GROUP_CONFIG => ConfigResourceType::Group,
+            CLIENT_METRICS => ConfigResourceType::ClientMetrics,
+            _ => self.resource_type()?,
+        };
+        Ok(ConfigRecord {
+            resource: ConfigResource {
+                resource_type,
+                name: self.string()?,
+            },
+            key: self.string()?.to_string(),
+            value: self.optional_string()?.map(|value| value.to_string()),
         })
     }
 

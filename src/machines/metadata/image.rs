@@ -25,11 +25,11 @@ use self::cluster::{DeletedTopics, TopicExtras};
 use self::mirrors::Mirrors;
 use self::replica_counts::ReplicaCounts;
 use self::shared_map::SharedMap;
-use super::cluster_record::BrokerStatus;
+use super::cluster_record::{BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL};
 use super::delta::MetadataDelta;
 use super::record::{
-    AnyRecord, ClientMetricsRecord, ConfigRecord, ConfigResource, FeatureRecord, GroupConfigRecord,
-    MetadataRecord, PartitionRecord, ProducerIdsRecord, RegisterBroker, TopicRecord,
+    ConfigRecord, ConfigResource, ConfigResourceType, FeatureRecord, MetadataRecord,
+    PartitionRecord, ProducerIdsRecord, RegisterBroker, TopicRecord,
 };
 use super::security::{ClientQuotas, SecurityState};
 
@@ -105,6 +105,18 @@ pub enum ApplyError {
         topic_id: TopicId,
         partition: PartitionIndex,
     },
+    #[error(
+        "the cluster uses {CLUSTER_FEATURE} {0}, but this release supports only levels 1 to \
+         {CLUSTER_FEATURE_LEVEL}; upgrade this node"
+    )]
+    UnsupportedClusterLevel(i16),
+    #[error("a cluster metadata record precedes the feature {CLUSTER_FEATURE}")]
+    NoClusterFeature,
+    #[error(
+        "metadata record refers to broker {node_id} with epoch {broker_epoch}, which is not \
+         registered"
+    )]
+    UnknownBroker { node_id: NodeId, broker_epoch: i64 },
 }
 
 impl MetadataImage {
@@ -130,7 +142,7 @@ impl MetadataImage {
         self.topics.get(&of.topic_id)?.partitions.get(index)
     }
 
-    /// Returns the overrides of `resource`, in the form that `config::TopicConfig::resolve` takes.
+    /// Returns the overrides of a topic or of brokers.
     pub fn config(&self, resource: &ConfigResource) -> Option<&Arc<BTreeMap<String, String>>> {
         self.configs.get(resource)
     }
@@ -207,7 +219,8 @@ impl MetadataImage {
     }
 
     /// Replays one record and adds its changes to `delta`. After an error the image must not be
-    /// used any more.
+    /// used any more. The delta does not list security records or the settings of groups and client
+    /// metrics, because their users read them from the current image.
     pub fn apply(
         &mut self,
         record: &MetadataRecord,
@@ -227,69 +240,16 @@ impl MetadataImage {
                 self.apply_feature(record, delta);
                 Ok(())
             }
-        }
-    }
-
-    /// Like [`MetadataImage::apply`], for every record type. The delta does not list changed group
-    /// settings or security records, because their users read them from the current image.
-    #[doc(hidden)]
-    pub fn apply_any(
-        &mut self,
-        record: &AnyRecord,
-        delta: &mut MetadataDelta,
-    ) -> Result<(), ApplyError> {
-        match record {
-            AnyRecord::Base(record) => self.apply(record, delta),
-            AnyRecord::Cluster(record) => self.apply_cluster(record, delta),
-            AnyRecord::Mirror(record) => self.apply_mirror(record, delta),
-            AnyRecord::Security(record) => {
+            MetadataRecord::Cluster(record) => self.apply_cluster(record, delta),
+            MetadataRecord::Mirror(record) => self.apply_mirror(record, delta),
+            MetadataRecord::Security(record) => {
                 self.security.apply(record);
                 Ok(())
             }
-            AnyRecord::ClientMetrics(record) => {
-                let configs = Arc::make_mut(&mut self.client_metrics);
-                set_value(configs, &record.name, &record.key, &record.value);
-                Ok(())
-            }
-            AnyRecord::GroupConfig(record) => {
-                let configs = Arc::make_mut(&mut self.group_configs);
-                set_value(configs, &record.group_id, &record.key, &record.value);
-                Ok(())
-            }
         }
     }
 
     /// The fewest records that replay into this image, in an order in which they can be replayed.
-    #[doc(hidden)]
-    pub fn full_snapshot(&self) -> Vec<AnyRecord> {
-        let mut records = AnyRecord::from_base(self.snapshot());
-        for (group_id, values) in self.group_configs.iter() {
-            records.extend(values.iter().map(|(key, value)| {
-                AnyRecord::GroupConfig(GroupConfigRecord {
-                    group_id: Arc::clone(group_id),
-                    key: key.clone(),
-                    value: Some(value.clone()),
-                })
-            }));
-        }
-        for (name, values) in self.client_metrics.iter() {
-            records.extend(values.iter().map(|(key, value)| {
-                AnyRecord::ClientMetrics(ClientMetricsRecord {
-                    name: Arc::clone(name),
-                    key: key.clone(),
-                    value: Some(value.clone()),
-                })
-            }));
-        }
-        records.extend(self.security.records().map(AnyRecord::Security));
-        records.extend(self.mirrors.records().map(AnyRecord::Mirror));
-        self.complete_snapshot(&mut records);
-        records
-    }
-
-    /// The fewest records that replay into this image, in an order in which they can be replayed.
-    /// The settings of groups, security records, mirrors and the state that only a cluster has are
-    /// omitted, because [`MetadataRecord`] cannot express them.
     pub fn snapshot(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         for (name, &level) in self.features.iter() {
@@ -300,9 +260,11 @@ impl MetadataImage {
         }
         // Brokers before partitions: a registration bumps the epochs of the partitions it finds.
         for broker in self.brokers.values() {
-            records.push(MetadataRecord::RegisterBroker(RegisterBroker::clone(
-                broker,
-            )));
+            if !self.statuses.contains_key(&broker.node_id) {
+                records.push(MetadataRecord::RegisterBroker(RegisterBroker::clone(
+                    broker,
+                )));
+            }
         }
         for topic in self.topics.values() {
             records.push(MetadataRecord::Topic(TopicRecord {
@@ -316,19 +278,28 @@ impl MetadataImage {
             }
         }
         for (resource, values) in self.configs.iter() {
-            for (key, value) in values.iter() {
-                records.push(MetadataRecord::Config(ConfigRecord {
-                    resource: resource.clone(),
-                    key: key.clone(),
-                    value: Some(value.clone()),
-                }));
-            }
+            records.extend(config_records(resource.clone(), values));
         }
         if self.next_producer_id > 0 {
             records.push(MetadataRecord::ProducerIds(ProducerIdsRecord {
                 next_producer_id: self.next_producer_id,
             }));
         }
+        for (group_id, values) in self.group_configs.iter() {
+            let resource = ConfigResource::group(group_id.clone());
+            records.extend(config_records(resource, values));
+        }
+        for (name, values) in self.client_metrics.iter() {
+            let resource = ConfigResource::client_metrics(name.clone());
+            records.extend(config_records(resource, values));
+        }
+        records.extend(self.security.records().map(MetadataRecord::Security));
+        records.extend(self.mirrors.records().map(MetadataRecord::Mirror));
+        records.extend(
+            self.cluster_records()
+                .into_iter()
+                .map(MetadataRecord::Cluster),
+        );
         records
     }
 
@@ -410,12 +381,19 @@ impl MetadataImage {
     }
 
     fn apply_config(&mut self, record: &ConfigRecord, delta: &mut MetadataDelta) {
-        let mut values = self.configs.remove(&record.resource).unwrap_or_default();
-        set_override(&mut values, &record.key, &record.value);
-        if !values.is_empty() {
-            self.configs.insert(record.resource.clone(), values);
+        let resource = &record.resource;
+        match resource.resource_type {
+            ConfigResourceType::Topic | ConfigResourceType::Broker => {
+                let mut values = self.configs.remove(resource).unwrap_or_default();
+                set_override(&mut values, record);
+                if !values.is_empty() {
+                    self.configs.insert(resource.clone(), values);
+                }
+                delta.configs_changed.insert(resource.clone());
+            }
+            ConfigResourceType::ClientMetrics => set_by_name(&mut self.client_metrics, record),
+            ConfigResourceType::Group => set_by_name(&mut self.group_configs, record),
         }
-        delta.configs_changed.insert(record.resource.clone());
     }
 
     fn apply_producer_ids(
@@ -585,25 +563,35 @@ impl PartitionImage {
     }
 }
 
+fn config_records(
+    resource: ConfigResource,
+    values: &Overrides,
+) -> impl Iterator<Item = MetadataRecord> {
+    values.iter().map(move |(key, value)| {
+        MetadataRecord::Config(ConfigRecord {
+            resource: resource.clone(),
+            key: key.clone(),
+            value: Some(value.clone()),
+        })
+    })
+}
+
 /// Sets or removes a key of a resource. A resource without keys has no entry.
-fn set_value<R: Ord + Clone>(
-    configs: &mut BTreeMap<R, Arc<Overrides>>,
-    resource: &R,
-    key: &str,
-    value: &Option<String>,
-) {
-    let values = configs.entry(resource.clone()).or_default();
-    set_override(values, key, value);
+fn set_by_name(configs: &mut Arc<BTreeMap<Arc<str>, Arc<Overrides>>>, record: &ConfigRecord) {
+    let name = &record.resource.name;
+    let configs = Arc::make_mut(configs);
+    let values = configs.entry(name.clone()).or_default();
+    set_override(values, record);
     if values.is_empty() {
-        configs.remove(resource);
+        configs.remove(name);
     }
 }
 
-fn set_override(values: &mut Arc<Overrides>, key: &str, value: &Option<String>) {
+fn set_override(values: &mut Arc<Overrides>, record: &ConfigRecord) {
     let values = Arc::make_mut(values);
-    match value {
-        Some(value) => values.insert(key.to_owned(), value.clone()),
-        None => values.remove(key),
+    match &record.value {
+        Some(value) => values.insert(record.key.clone(), value.clone()),
+        None => values.remove(&record.key),
     };
 }
 

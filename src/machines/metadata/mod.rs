@@ -5,7 +5,7 @@
 //! `Arc<MetadataImage>` that is replaced when something changes. Sans-IO.
 //!
 //! One atomic batch of that log is one group of records: all of them are replayed, or none.
-//! **Invariant:** `image == replay(image.full_snapshot())`, so a snapshot may replace its log.
+//! **Invariant:** `image == replay(image.snapshot())`, so a snapshot may replace its log.
 //!
 //! # Non-obvious
 //!
@@ -49,8 +49,6 @@ pub use mirror::{
 };
 pub use owner_table::OwnerTable;
 pub use placement::owner_shard;
-pub use record::{AnyRecord, GROUP_RESOURCE_TYPE, GroupConfigRecord};
-pub use record::{CLIENT_METRICS_RESOURCE_TYPE, ClientMetricsRecord};
 pub use record::{
     ConfigRecord, ConfigResource, ConfigResourceType, Endpoint, FeatureRecord, MetadataRecord,
     PartitionRecord, ProducerIdsRecord, RegisterBroker, RemoveTopicRecord, TopicRecord,

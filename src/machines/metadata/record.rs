@@ -21,48 +21,30 @@ pub enum MetadataRecord {
     ProducerIds(ProducerIdsRecord),
     RegisterBroker(RegisterBroker),
     Feature(FeatureRecord),
-}
-
-/// Any record of the metadata log. [`MetadataRecord`] is public and cannot grow, so record types
-/// that were added after format version 1 are variants here.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum AnyRecord {
-    Base(MetadataRecord),
-    GroupConfig(GroupConfigRecord),
-    ClientMetrics(ClientMetricsRecord),
     Cluster(ClusterRecord),
     Security(SecurityRecord),
     Mirror(MirrorRecord),
 }
 
-impl AnyRecord {
-    /// Returns the record if format version 1 has its type.
-    pub fn as_base(&self) -> Option<&MetadataRecord> {
+impl MetadataRecord {
+    /// Returns whether a log directory of format version 1 may hold the record.
+    pub fn fits_initial_format(&self) -> bool {
         match self {
-            AnyRecord::Base(record) => Some(record),
-            _ => None,
+            MetadataRecord::Config(record) => matches!(
+                record.resource.resource_type,
+                ConfigResourceType::Topic | ConfigResourceType::Broker
+            ),
+            MetadataRecord::Topic(_)
+            | MetadataRecord::Partition(_)
+            | MetadataRecord::RemoveTopic(_)
+            | MetadataRecord::ProducerIds(_)
+            | MetadataRecord::RegisterBroker(_)
+            | MetadataRecord::Feature(_) => true,
+            MetadataRecord::Cluster(_)
+            | MetadataRecord::Security(_)
+            | MetadataRecord::Mirror(_) => false,
         }
     }
-
-    pub fn from_base(records: impl IntoIterator<Item = MetadataRecord>) -> Vec<AnyRecord> {
-        records.into_iter().map(AnyRecord::Base).collect()
-    }
-}
-
-/// Sets a key of a group or, with `None`, restores its default.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct GroupConfigRecord {
-    pub group_id: Arc<str>,
-    pub key: String,
-    pub value: Option<String>,
-}
-
-/// Sets a key of a subscription to client telemetry or, with `None`, removes it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ClientMetricsRecord {
-    pub name: Arc<str>,
-    pub key: String,
-    pub value: Option<String>,
 }
 
 /// Creates a topic. Its partitions follow in the same atomic batch.
@@ -98,17 +80,25 @@ pub struct RemoveTopicRecord {
 
 /// The type of a configuration's resource (`ConfigResource.Type`: the numbers are Kafka's).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-#[repr(u8)]
+#[repr(i8)]
 pub enum ConfigResourceType {
     Topic = 2,
     Broker = 4,
+    ClientMetrics = 16,
+    Group = 32,
 }
 
-/// Kafka's `ConfigResource.Type` for groups. [`ConfigResourceType`] is public and cannot grow.
-pub const GROUP_RESOURCE_TYPE: i8 = 32;
-pub const CLIENT_METRICS_RESOURCE_TYPE: i8 = 16;
+impl ConfigResourceType {
+    /// Returns the type with Kafka's number `code`, or `None` if its settings are not stored.
+    pub fn from_code(code: i8) -> Option<ConfigResourceType> {
+        use ConfigResourceType::{Broker, ClientMetrics, Group, Topic};
+        let mut all = [Topic, Broker, ClientMetrics, Group].into_iter();
+        all.find(|it| *it as i8 == code)
+    }
+}
 
-/// A topic by name, or a broker by its id in decimal ("" for all brokers).
+/// A topic, a group or a subscription to client telemetry by name, or a broker by its ID in decimal
+/// ("" for all brokers).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConfigResource {
     pub resource_type: ConfigResourceType,
@@ -119,6 +109,20 @@ impl ConfigResource {
     pub fn topic(name: impl Into<Arc<str>>) -> ConfigResource {
         ConfigResource {
             resource_type: ConfigResourceType::Topic,
+            name: name.into(),
+        }
+    }
+
+    pub fn group(group_id: impl Into<Arc<str>>) -> ConfigResource {
+        ConfigResource {
+            resource_type: ConfigResourceType::Group,
+            name: group_id.into(),
+        }
+    }
+
+    pub fn client_metrics(name: impl Into<Arc<str>>) -> ConfigResource {
+        ConfigResource {
+            resource_type: ConfigResourceType::ClientMetrics,
             name: name.into(),
         }
     }

@@ -304,7 +304,15 @@ mod codec {
             (&[], RecordError::Truncated),
             (&[2, 1, 0], RecordError::UnknownFrame(2)),
             (&[1, 0, 0], RecordError::UnknownType(0)),
-            (&[1, 8, 0], RecordError::UnknownType(8)),
+            (&[1, 32, 0], RecordError::UnknownType(32)),
+            (
+                &[1, 4, 0, 16, 0, 0, 0],
+                RecordError::Invalid("resource_type"),
+            ),
+            (
+                &[1, 4, 0, 32, 0, 0, 0],
+                RecordError::Invalid("resource_type"),
+            ),
             (
                 &[1, 5, 1, 0],
                 RecordError::UnknownVersion {
@@ -633,36 +641,36 @@ fn topic_names_are_judged_as_kafka_judges_them() {
 
 #[test]
 fn a_group_config_record_has_stable_bytes() {
-    let record = super::AnyRecord::GroupConfig(super::GroupConfigRecord {
-        group_id: "g".into(),
+    let record = MetadataRecord::Config(ConfigRecord {
+        resource: ConfigResource::group("g"),
         key: "k".to_owned(),
         value: Some("7".to_owned()),
     });
+    assert!(!record.fits_initial_format());
     let bytes = [1, 8, 0, 1, b'g', 1, b'k', 2, b'7'];
     assert_eq!(record.encode(), bytes);
-    assert_eq!(super::AnyRecord::decode(&bytes), Ok(record));
+    assert_eq!(MetadataRecord::decode(&bytes), Ok(record));
     for size in 0..bytes.len() {
-        assert!(super::AnyRecord::decode(&bytes[..size]).is_err());
+        assert!(MetadataRecord::decode(&bytes[..size]).is_err());
     }
-    let unknown = super::AnyRecord::decode(&[1, 99, 0]);
+    let unknown = MetadataRecord::decode(&[1, 99, 0]);
     assert_eq!(unknown, Err(RecordError::UnknownType(99)));
 }
 
 #[test]
 fn a_client_metrics_record_has_fixed_bytes_and_survives_a_snapshot() {
-    let record = super::AnyRecord::ClientMetrics(super::ClientMetricsRecord {
-        name: "a".into(),
+    let record = MetadataRecord::Config(ConfigRecord {
+        resource: ConfigResource::client_metrics("a"),
         key: "metrics".into(),
         value: Some("*".into()),
     });
+    assert!(!record.fits_initial_format());
     assert_eq!(record.encode(), b"\x01\x28\x00\x01a\x07metrics\x02*");
     assert_eq!(
-        super::AnyRecord::decode(&record.encode()).as_ref(),
+        MetadataRecord::decode(&record.encode()).as_ref(),
         Ok(&record)
     );
     let mut image = MetadataImage::default();
-    image
-        .apply_any(&record, &mut MetadataDelta::default())
-        .unwrap();
-    assert!(image.full_snapshot().contains(&record));
+    image.apply(&record, &mut MetadataDelta::default()).unwrap();
+    assert!(image.snapshot().contains(&record));
 }

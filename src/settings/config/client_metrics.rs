@@ -43,12 +43,12 @@ pub fn key(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|it| it.name == name)
 }
 
-/// Describes every key. A value that is set has the source [`ConfigSource::Topic`].
+/// Describes every key.
 pub fn describe(values: &Overrides) -> Vec<Described> {
     let described = KEYS.iter().map(|key| {
         let own = values.get(key.name).cloned();
         let source = if own.is_some() {
-            ConfigSource::Topic
+            ConfigSource::ClientMetrics
         } else {
             ConfigSource::Default
         };

@@ -24,21 +24,26 @@ use super::value::Value;
 /// Where a value came from; the numbers are those of Kafka's `DescribeConfigsResponse`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(i8)]
+#[non_exhaustive]
 pub enum ConfigSource {
     Topic = 1,
     DynamicBroker = 2,
     DynamicDefaultBroker = 3,
     StaticBroker = 4,
     Default = 5,
+    ClientMetrics = 7,
+    Group = 8,
 }
 
 impl ConfigSource {
-    const ALL: [ConfigSource; 5] = [
+    const ALL: [ConfigSource; 7] = [
         ConfigSource::Topic,
         ConfigSource::DynamicBroker,
         ConfigSource::DynamicDefaultBroker,
         ConfigSource::StaticBroker,
         ConfigSource::Default,
+        ConfigSource::ClientMetrics,
+        ConfigSource::Group,
     ];
 
     /// Returns the source for a wire code, or `None` if this enum lacks it.
@@ -55,6 +60,8 @@ impl ConfigSource {
             ConfigSource::DynamicDefaultBroker => "DYNAMIC_DEFAULT_BROKER_CONFIG",
             ConfigSource::StaticBroker => "STATIC_BROKER_CONFIG",
             ConfigSource::Default => "DEFAULT_CONFIG",
+            ConfigSource::ClientMetrics => "DYNAMIC_CLIENT_METRICS_CONFIG",
+            ConfigSource::Group => "DYNAMIC_GROUP_CONFIG",
         }
     }
 }

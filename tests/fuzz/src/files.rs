@@ -174,7 +174,8 @@ fn metadata(bytes: &[u8]) {
     let mut image = MetadataImage::default();
     while !input.is_empty() {
         let size = usize::from(input.u8());
-        let Ok(record) = MetadataRecord::decode(input.take(size)) else {
+        let decoded = MetadataRecord::decode(input.take(size)).ok();
+        let Some(record) = decoded.filter(MetadataRecord::fits_initial_format) else {
             continue;
         };
         assert_eq!(

@@ -2,18 +2,15 @@
 
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_control::controller::{AlterResource, ConfigChange};
-use ringlog_machines::metadata::{
-    CLIENT_METRICS_RESOURCE_TYPE, ConfigResourceType, GROUP_RESOURCE_TYPE,
-};
+use ringlog_machines::metadata::ConfigResourceType;
 use ringlog_settings::config::{DeadLetterTopic, StoreKey};
 use serde_json::{Value, json};
 
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
 
-const TOPIC: i8 = ConfigResourceType::Topic as i8;
 pub(super) const BROKER_LOGGER: i8 = 8;
-pub(super) const CLIENT_METRICS: i8 = CLIENT_METRICS_RESOURCE_TYPE;
+pub(super) const CLIENT_METRICS: i8 = ConfigResourceType::ClientMetrics as i8;
 
 // Operations of IncrementalAlterConfigs.
 pub(super) const SET: i8 = 0;
@@ -25,9 +22,9 @@ pub(super) type Denial = (KafkaErrorCode, &'static str);
 
 /// Topics and groups have their own permissions; every other type belongs to the cluster.
 pub(super) fn resource_of(resource_type: i8, name: &str) -> Resource<'_> {
-    match resource_type {
-        TOPIC => Resource::Topic(name),
-        GROUP_RESOURCE_TYPE => Resource::Group(name),
+    match ConfigResourceType::from_code(resource_type) {
+        Some(ConfigResourceType::Topic) => Resource::Topic(name),
+        Some(ConfigResourceType::Group) => Resource::Group(name),
         _ => Resource::Cluster,
     }
 }
@@ -74,7 +71,7 @@ pub(super) fn authorize_dead_letters(call: &Call, resource: &AlterResource) -> R
     const DELETE: i8 = 1;
     let is_denied = |key: &str, value: Option<&str>| {
         let topic = value.unwrap_or_default().trim();
-        resource.resource_type == GROUP_RESOURCE_TYPE
+        resource.resource_type == ConfigResourceType::Group as i8
             && key == DeadLetterTopic::KEY
             && !topic.is_empty()
             && !call.is_authorized(AclOperation::Write, Resource::Topic(topic))

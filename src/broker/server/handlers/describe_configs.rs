@@ -27,14 +27,14 @@ use ringlog_base::protocol::{CheckedBody, StrBytes, encode_described_configs};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_clients::client::BOUND_METRICS_LISTENER;
 use ringlog_machines::metadata::{
-    ConfigResource, ConfigResourceType, GROUP_RESOURCE_TYPE, MetadataImage, validate_topic_name,
+    ConfigResource, ConfigResourceType, MetadataImage, validate_topic_name,
 };
 use ringlog_settings::config::{
     BrokerLevel, ConfigSource, Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription,
     client_metrics, group_overrides,
 };
 
-use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS};
+use super::config_access::{self, BROKER_LOGGER};
 use super::{logger_configs, replication_defaults};
 use crate::server::answer::Answer;
 use crate::server::authorization::AclOperation;
@@ -49,10 +49,6 @@ const DESCRIPTION_TIME_MAX: Duration = Duration::from_millis(2);
 
 /// The first version whose response has types and documentation.
 const TYPE_VERSION_MIN: i16 = 3;
-
-/// Kafka's source of a value that is set on a group.
-const DYNAMIC_GROUP_CONFIG: i8 = 8;
-const DYNAMIC_CLIENT_METRICS_CONFIG: i8 = 7;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeConfigsRequest = call.decode(body)?;
@@ -199,15 +195,16 @@ impl Describer<'_> {
         resource: &DescribeConfigsResource,
     ) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
         let name = resource.resource_name.as_str();
-        let described = match resource.resource_type {
-            number if number == ConfigResourceType::Topic as i8 => named(self.topic(name)?),
-            number if number == ConfigResourceType::Broker as i8 => self.broker(name)?,
-            GROUP_RESOURCE_TYPE => named(self.group(name)?),
-            BROKER_LOGGER => {
+        let number = resource.resource_type;
+        let described = match ConfigResourceType::from_code(number) {
+            Some(ConfigResourceType::Topic) => named(self.topic(name)?),
+            Some(ConfigResourceType::Broker) => self.broker(name)?,
+            Some(ConfigResourceType::ClientMetrics) => named(self.subscription(name)?),
+            Some(ConfigResourceType::Group) => named(self.group(name)?),
+            None if number == BROKER_LOGGER => {
                 return logger_configs::describe(self.node_id, resource).map_err(invalid);
             }
-            CLIENT_METRICS => named(self.subscription(name)?),
-            number => return Err(invalid(format!("Unknown resource type {number}"))),
+            None => return Err(invalid(format!("Unknown resource type {number}"))),
         };
         let asked: Option<BTreeSet<&str>> = resource
             .configuration_keys
@@ -219,13 +216,8 @@ impl Describer<'_> {
                 .as_ref()
                 .is_none_or(|asked| asked.contains(name.as_str()))
         });
-        let source_code = |source| match (source, resource.resource_type) {
-            (ConfigSource::Topic, GROUP_RESOURCE_TYPE) => DYNAMIC_GROUP_CONFIG,
-            (ConfigSource::Topic, CLIENT_METRICS) => DYNAMIC_CLIENT_METRICS_CONFIG,
-            (source, _) => source as i8,
-        };
         Ok(shown
-            .map(|(name, one)| self.form.result(name, one, source_code))
+            .map(|(name, one)| self.form.result(name, one))
             .collect())
     }
 
@@ -301,19 +293,14 @@ fn named(described: Vec<Described>) -> Vec<Named> {
 }
 
 impl Form {
-    fn result(
-        self,
-        name: StrBytes,
-        described: Described,
-        source_code: impl Fn(ConfigSource) -> i8,
-    ) -> DescribeConfigsResourceResult {
+    fn result(self, name: StrBytes, described: Described) -> DescribeConfigsResourceResult {
         let key = described.key;
         let text = |value: Option<String>| value.map(StrBytes::from_string);
         let mut result = DescribeConfigsResourceResult::default()
             .with_name(name.clone())
             .with_value(text(described.value))
             .with_read_only(key.is_read_only())
-            .with_config_source(source_code(described.source))
+            .with_config_source(described.source as i8)
             .with_is_sensitive(key.is_sensitive());
         if self.types {
             result.config_type = type_number(key.kind);
@@ -329,7 +316,7 @@ impl Form {
                 DescribeConfigsSynonym::default()
                     .with_name(name)
                     .with_value(text(synonym.value))
-                    .with_source(source_code(synonym.source))
+                    .with_source(synonym.source as i8)
             });
             result.synonyms = synonyms.collect();
         }

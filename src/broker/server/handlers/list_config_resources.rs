@@ -9,7 +9,7 @@ use ringlog_base::protocol::messages::list_config_resources_response::ConfigReso
 use ringlog_base::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::metadata::{ConfigResourceType, GROUP_RESOURCE_TYPE};
+use ringlog_machines::metadata::ConfigResourceType;
 
 use super::config_access::{BROKER_LOGGER, CLIENT_METRICS};
 use crate::server::answer::Answer;
@@ -21,15 +21,10 @@ const TYPES_VERSION_MIN: i16 = 1;
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
 const BROKER: i8 = ConfigResourceType::Broker as i8;
+const GROUP: i8 = ConfigResourceType::Group as i8;
 
 /// `ConfigResource.Type` of Kafka: topics, brokers, loggers, client metrics, groups.
-const KNOWN_TYPES: &[i8] = &[
-    TOPIC,
-    BROKER,
-    BROKER_LOGGER,
-    CLIENT_METRICS,
-    GROUP_RESOURCE_TYPE,
-];
+const KNOWN_TYPES: &[i8] = &[TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListConfigResourcesRequest = call.decode(body)?;
@@ -55,9 +50,9 @@ fn answer(call: &Call, request: &ListConfigResourcesRequest) -> Result<Answer, C
     let image = call.node.shard.image();
     let is_asked = |number: i8| asked.is_empty() || asked.contains(&number);
     let mut resources = Vec::new();
-    if is_asked(GROUP_RESOURCE_TYPE) {
+    if is_asked(GROUP) {
         let groups = image.configured_groups();
-        resources.extend(groups.map(|id| resource(GROUP_RESOURCE_TYPE, id.to_string())));
+        resources.extend(groups.map(|id| resource(GROUP, id.to_string())));
     }
     if is_asked(CLIENT_METRICS) {
         let names = image.client_metrics().keys();

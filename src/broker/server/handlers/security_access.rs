@@ -8,7 +8,7 @@ use ringlog_control::controller::{
     ClusterReply, ClusterRequest, SECURITY_CHANGES_MAX, SECURITY_CHANGES_SIZE_MAX,
     SECURITY_NAME_SIZE_MAX, SecurityRequest, SecurityResult,
 };
-use ringlog_machines::metadata::{AnyRecord, SecurityRecord};
+use ringlog_machines::metadata::{MetadataRecord, SecurityRecord};
 use ringlog_settings::security::acl::{
     Acl, AclFilter, PatternFilter, PatternType, Permission, ResourceType,
 };
@@ -109,7 +109,7 @@ impl Call {
         validate_only: bool,
     ) -> Result<Vec<Checked<Vec<Acl>>>, CloseReason> {
         let size_of = |records: &Vec<SecurityRecord>| -> usize {
-            let records = records.iter().cloned().map(AnyRecord::Security);
+            let records = records.iter().cloned().map(MetadataRecord::Security);
             records.map(|record| record.encode().len()).sum()
         };
         let request = |changes| SecurityRequest::Change {

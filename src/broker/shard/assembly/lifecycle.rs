@@ -287,7 +287,7 @@ async fn register(
     let is_outdated = noted > driver.controller().latest_epoch();
     if restore::must_pause(core, driver.controller().image(), is_outdated).await {
         let records = driver.controller().pause_restored_mirrors();
-        driver.commit_any(&records).await?;
+        driver.commit(&records).await?;
     }
     let is_behind = noted.is_some_and(|epoch| driver.recall_epoch(epoch));
     let mut incarnation_id = [0; 16];
@@ -300,8 +300,7 @@ async fn register(
         endpoints,
         rack: None,
     });
-    let now = core.reactor().now();
-    let outcome = driver.controller().evaluate(now, &[], request);
+    let outcome = driver.controller().decide(&[], request);
     if outcome.reply != ControllerResponse::RegisterBroker(Ok(())) {
         return Err(ShardError::Metadata(
             "the controller rejected the broker's registration".to_owned(),
@@ -337,8 +336,7 @@ async fn place(
     let moved = survey.moved(&image, node_id, *first);
     for some in moved.chunks(RECORDS_PER_REQUEST_MAX) {
         let request = ControllerRequest::AssignDirectories(some.to_vec());
-        let now = core.reactor().now();
-        let outcome = driver.controller().evaluate(now, &[], request);
+        let outcome = driver.controller().decide(&[], request);
         driver.commit(&outcome.records).await?;
         logging::info!(
             partitions = some.len(),

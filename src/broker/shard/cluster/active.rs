@@ -9,7 +9,7 @@ use ringlog_control::controller::{
     ClusterDecision, ClusterReply, ClusterRequest, ControllerRequest, MirrorChange, Registration,
 };
 use ringlog_control::quorum::QuorumError;
-use ringlog_machines::metadata::{AnyRecord, MetadataRecord, encode_entry};
+use ringlog_machines::metadata::{MetadataRecord, encode_entry};
 
 use super::forward::{NodeReply, NodeRequest};
 use super::isr_log::{IsrChanges, IsrLog};
@@ -261,12 +261,12 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
     }
 }
 
-fn is_new_replica(core: &Core, record: &AnyRecord) -> bool {
-    matches!(record.as_base(), Some(MetadataRecord::Partition(it))
+fn is_new_replica(core: &Core, record: &MetadataRecord) -> bool {
+    matches!(record, MetadataRecord::Partition(it)
         if it.partition_epoch == 0 && it.replicas.contains(&core.config().node_id))
 }
 
-fn is_coordinator_topic(record: &AnyRecord) -> bool {
-    matches!(record.as_base(), Some(MetadataRecord::Topic(it))
+fn is_coordinator_topic(record: &MetadataRecord) -> bool {
+    matches!(record, MetadataRecord::Topic(it)
         if ringlog_machines::metadata::is_internal_topic(&it.name))
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use ringlog_base::types::{Monotonic, NodeId, TopicIdPartition};
-use ringlog_machines::metadata::{AnyRecord, MetadataImage, MetadataRecord};
+use ringlog_machines::metadata::{MetadataImage, MetadataRecord};
 
 /// Each broker gets at most one line for each [`Change`] in this time.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -44,10 +44,14 @@ pub(super) struct IsrChanges(BTreeMap<(NodeId, Change), Partitions>);
 
 impl IsrChanges {
     /// Returns how `records` will change `image`. `is_by_leader` means that a leader proposed them.
-    pub(super) fn of(image: &MetadataImage, records: &[AnyRecord], is_by_leader: bool) -> Self {
+    pub(super) fn of(
+        image: &MetadataImage,
+        records: &[MetadataRecord],
+        is_by_leader: bool,
+    ) -> Self {
         let (mut changes, mut latest) = (IsrChanges::default(), BTreeMap::new());
         for record in records {
-            if let Some(MetadataRecord::Partition(it)) = record.as_base() {
+            if let MetadataRecord::Partition(it) = record {
                 let (topic_id, partition) = (it.topic_id, it.partition);
                 latest.insert(
                     TopicIdPartition {

@@ -8,14 +8,13 @@ use std::sync::Arc;
 
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Release};
 use ringlog_control::controller::{
-    AlterResult, ClusterReply, ClusterRequest, Controller, ControllerRequest, ControllerResponse,
+    ClusterReply, ClusterRequest, Controller, ControllerRequest, ControllerResponse,
     DirectorySpace, LogsAhead, MirrorRejection, MirrorRequest, RECORDS_PER_REQUEST_MAX,
-    SecurityRequest, bootstrap_records_at,
+    SecurityRequest, bootstrap_records,
 };
 use ringlog_machines::metadata::{
-    AnyRecord, CLIENT_METRICS_RESOURCE_TYPE, ConfigResource, ConfigResourceType,
-    GROUP_METADATA_TOPIC, GROUP_RESOURCE_TYPE, MetadataDelta, MetadataImage, MetadataRecord,
-    SHARE_GROUP_STATE_TOPIC, SecurityRecord, is_internal_topic,
+    ConfigResource, ConfigResourceType, GROUP_METADATA_TOPIC, MetadataDelta, MetadataImage,
+    MetadataRecord, SHARE_GROUP_STATE_TOPIC, SecurityRecord, is_internal_topic,
 };
 use ringlog_runtime::io::Notify;
 use ringlog_storage::log::LogError;
@@ -158,7 +157,7 @@ impl ControllerDriver {
         let mut delta = MetadataDelta::default();
         if must_pause {
             delta = self
-                .commit_any(&self.controller.pause_restored_mirrors())
+                .commit(&self.controller.pause_restored_mirrors())
                 .await?;
         }
         self.publish(delta).await.ended().await;
@@ -169,8 +168,7 @@ impl ControllerDriver {
     /// served. The metadata may have been restored from an older copy.
     pub(in crate::shard) async fn catch_up(&mut self, ahead: LogsAhead) -> Result<(), ShardError> {
         let request = ControllerRequest::CatchUp(ahead);
-        let now = self.core.reactor().now();
-        let outcome = self.controller.evaluate(now, &[], request);
+        let outcome = self.controller.decide(&[], request);
         for some in outcome.records.chunks(RECORDS_PER_REQUEST_MAX) {
             let delta = self.commit(some).await?;
             self.publish(delta).await.ended().await;
@@ -250,7 +248,7 @@ impl ControllerDriver {
         if self.raise_format_version().await.is_err() {
             return Ok((Err(KafkaErrorCode::KAFKA_STORAGE_ERROR), None));
         }
-        let delta = self.commit_any(&records).await?;
+        let delta = self.commit(&records).await?;
         Ok((reply, Some(self.publish(delta).await)))
     }
 
@@ -278,7 +276,7 @@ impl ControllerDriver {
             return respond(MirrorRejection::from(KafkaErrorCode::KAFKA_STORAGE_ERROR).into());
         }
         let before = self.controller.latest_epoch();
-        let delta = self.commit_any(&records).await?;
+        let delta = self.commit(&records).await?;
         // A promotion raises leader epochs.
         if let Some(epoch) = self
             .controller
@@ -300,7 +298,7 @@ impl ControllerDriver {
         if decision.records.is_empty() {
             return Ok((reply, None));
         }
-        let delta = self.commit_any(&decision.records).await?;
+        let delta = self.commit(&decision.records).await?;
         for notice in decision.notices {
             logging::warn!("{notice}");
         }
@@ -317,9 +315,9 @@ impl ControllerDriver {
             let raised = self.raise_format_version().await;
             raised.map_err(|error| ShardError::Storage(error.to_string()))?;
         }
-        let mut records = AnyRecord::from_base(bootstrap_records_at(release));
-        records.extend(credentials.into_iter().map(AnyRecord::Security));
-        self.commit_any(&records).await.map(drop)
+        let mut records = bootstrap_records(release);
+        records.extend(credentials.into_iter().map(MetadataRecord::Security));
+        self.commit(&records).await.map(drop)
     }
 
     /// Decides a request about the cluster. With one broker, none of them has anything to change.
@@ -356,11 +354,10 @@ impl ControllerDriver {
             }
             _ => Vec::new(),
         };
-        let now = self.core.reactor().now();
         let is_forgotten = self.is_forgotten(&request);
         let is_tried = is_tried(&request);
         let is_for_coordinator = creates_coordinator_topic(&request);
-        let outcome = self.controller.decide(now, &directories, request);
+        let outcome = self.controller.decide(&directories, request);
         if is_forgotten {
             return done(Ok(outcome.reply));
         }
@@ -373,7 +370,7 @@ impl ControllerDriver {
         if size > RECORDS_SIZE_MAX {
             return done(Err(KafkaErrorCode::POLICY_VIOLATION));
         }
-        let needs_format_2 = outcome.records.iter().any(|r| r.as_base().is_none());
+        let needs_format_2 = outcome.records.iter().any(|r| !r.fits_initial_format());
         if needs_format_2 && self.raise_format_version().await.is_err() {
             return done(Err(KafkaErrorCode::KAFKA_STORAGE_ERROR));
         }
@@ -384,7 +381,7 @@ impl ControllerDriver {
         let mut delta = match outcome.records.is_empty() {
             true if altered.is_empty() => return done(Ok(outcome.reply)),
             true => MetadataDelta::default(),
-            false => self.commit_any(&outcome.records).await?,
+            false => self.commit(&outcome.records).await?,
         };
         delta.configs_changed.extend(altered);
         Ok((Ok(outcome.reply), self.publish(delta).await))
@@ -393,7 +390,7 @@ impl ControllerDriver {
     /// Returns why this node cannot hold the partitions that `records` add, if it cannot.
     fn capacity_refusal(
         &self,
-        records: &[AnyRecord],
+        records: &[MetadataRecord],
         directories: &[DirectorySpace],
         is_for_coordinator: bool,
     ) -> Option<(KafkaErrorCode, String)> {
@@ -456,15 +453,6 @@ impl ControllerDriver {
         }
     }
 
-    /// Makes records durable as one batch and replays them.
-    pub(in crate::shard) async fn commit(
-        &mut self,
-        records: &[MetadataRecord],
-    ) -> Result<MetadataDelta, ShardError> {
-        let records = AnyRecord::from_base(records.iter().cloned());
-        self.commit_any(&records).await
-    }
-
     /// Makes older releases reject the directory, which they could not replay. Logs a failure.
     pub(in crate::shard) async fn raise_format_version(&self) -> Result<(), LogError> {
         let raised = self.core.metadata_directory().raise_format_version().await;
@@ -473,9 +461,10 @@ impl ControllerDriver {
         })
     }
 
-    pub(in crate::shard) async fn commit_any(
+    /// Makes records durable as one batch and replays them.
+    pub(in crate::shard) async fn commit(
         &mut self,
-        records: &[AnyRecord],
+        records: &[MetadataRecord],
     ) -> Result<MetadataDelta, ShardError> {
         self.log.append(self.core.reactor(), records).await?;
         SingleNode::of(&self.core)
@@ -484,7 +473,7 @@ impl ControllerDriver {
         let mut delta = MetadataDelta::default();
         for record in records {
             self.controller
-                .replay_any(record, &mut delta)
+                .replay(record, &mut delta)
                 .map_err(|error| ShardError::Metadata(error.to_string()))?;
         }
         Ok(delta)
@@ -534,23 +523,19 @@ fn altered(reply: &ControllerResponse) -> Vec<ConfigResource> {
         return Vec::new();
     };
     let altered = results.iter().filter(|result| !result.error.is_error());
-    // The settings of a group or of client metrics take effect with the image.
-    let altered = altered.filter(|result| {
-        !matches!(
-            result.resource_type,
-            GROUP_RESOURCE_TYPE | CLIENT_METRICS_RESOURCE_TYPE
-        )
-    });
-    let is_topic = |result: &AlterResult| result.resource_type == ConfigResourceType::Topic as i8;
-    let resources = altered.map(|result| match is_topic(result) {
-        true => ConfigResource::topic(result.name.as_str()),
-        false => ConfigResource::cluster(),
+    let resources = altered.filter_map(|result| {
+        match ConfigResourceType::from_code(result.resource_type)? {
+            ConfigResourceType::Topic => Some(ConfigResource::topic(result.name.as_str())),
+            ConfigResourceType::Broker => Some(ConfigResource::cluster()),
+            // These settings take effect with the image.
+            ConfigResourceType::ClientMetrics | ConfigResourceType::Group => None,
+        }
     });
     resources.collect()
 }
 
 /// Counts the partitions that `records` add to `image`.
-fn partitions_made(image: &MetadataImage, records: &[AnyRecord]) -> usize {
+fn partitions_made(image: &MetadataImage, records: &[MetadataRecord]) -> usize {
     let is_new = |record: &&MetadataRecord| match record {
         MetadataRecord::Partition(it) => {
             let topic = image.topic(it.topic_id);
@@ -558,6 +543,5 @@ fn partitions_made(image: &MetadataImage, records: &[AnyRecord]) -> usize {
         }
         _ => false,
     };
-    let records = records.iter().filter_map(AnyRecord::as_base);
-    records.filter(is_new).count()
+    records.iter().filter(is_new).count()
 }

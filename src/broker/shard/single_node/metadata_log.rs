@@ -13,9 +13,7 @@ use ringlog_base::batch::{
 };
 use ringlog_base::types::{LeaderEpoch, Offset, Release, TopicId, TopicPartition};
 use ringlog_control::controller::Controller;
-use ringlog_machines::metadata::{
-    AnyRecord, CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataRecord,
-};
+use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataRecord};
 use ringlog_runtime::io::{Notify, Reactor};
 use ringlog_storage::log::{
     AppendPlan, BatchToAppend, Log, LogConfig, LogDirectory, LogError, OpenLog, ReadRequest,
@@ -164,7 +162,7 @@ impl MetadataLog {
     pub(in crate::shard) async fn append(
         &self,
         reactor: &Reactor,
-        records: &[AnyRecord],
+        records: &[MetadataRecord],
     ) -> Result<(), ShardError> {
         // A request may remain from a connection that shutdown has closed. It must not advance the
         // state beyond the log.
@@ -257,12 +255,12 @@ fn replay_batches(
             let value = record
                 .value
                 .ok_or_else(|| corrupt(&"a record has no value"))?;
-            let record = AnyRecord::decode(value).map_err(|e| corrupt(&e))?;
-            if let Some(MetadataRecord::RemoveTopic(removed)) = record.as_base() {
+            let record = MetadataRecord::decode(value).map_err(|e| corrupt(&e))?;
+            if let MetadataRecord::RemoveTopic(removed) = &record {
                 deleted.insert(removed.topic_id);
             }
             controller
-                .replay_any(&record, &mut delta)
+                .replay(&record, &mut delta)
                 .map_err(|e| corrupt(&e))?;
         }
     }

@@ -6,7 +6,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use ringlog_machines::metadata::{AnyRecord, SecurityRecord, encode_entry, split_entry};
+use ringlog_machines::metadata::{MetadataRecord, SecurityRecord, encode_entry, split_entry};
 use ringlog_runtime::io::Disk;
 use ringlog_settings::security::scram::{ITERATIONS_MIN, ScramCredential, ScramMechanism};
 
@@ -21,7 +21,11 @@ pub(super) async fn write(
     directory: &Path,
     records: &[SecurityRecord],
 ) -> Result<(), ShardError> {
-    let records: Vec<_> = records.iter().cloned().map(AnyRecord::Security).collect();
+    let records: Vec<_> = records
+        .iter()
+        .cloned()
+        .map(MetadataRecord::Security)
+        .collect();
     let entry = encode_entry(&records);
     let bytes = [&crc32c::crc32c(&entry).to_be_bytes()[..], &entry[..]].concat();
     let written = disk.write_file(&directory.join(FILE), bytes).await;
@@ -71,8 +75,8 @@ fn decode(bytes: &[u8]) -> Option<Vec<SecurityRecord>> {
         return None;
     }
     let records = split_entry(entry).ok()?.into_iter();
-    let records = records.map(|bytes| match AnyRecord::decode(bytes) {
-        Ok(AnyRecord::Security(record)) => Some(record),
+    let records = records.map(|bytes| match MetadataRecord::decode(bytes) {
+        Ok(MetadataRecord::Security(record)) => Some(record),
         _ => None,
     });
     records.collect()

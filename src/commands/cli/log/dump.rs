@@ -13,7 +13,7 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::journal::UNREPLAYED_FILE;
 use ringlog_formats::log_state::journal_link::FrameSet;
 use ringlog_formats::log_state::{RecoveryCheckpoint, SegmentManifest};
-use ringlog_machines::metadata::{AnyRecord, CLUSTER_METADATA_TOPIC, may_hold_scram_keys};
+use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataRecord, may_hold_scram_keys};
 use ringlog_storage::inspect::{
     BatchWalk, FileKind, Files, JournalContents, StoredBatch, find_batches, manifest_base_offset,
     read_small_file, written_at_most,
@@ -456,9 +456,9 @@ fn is_metadata_segment(path: &Path) -> bool {
 
 /// Returns text in place of the bytes of a mirror or security record, without SCRAM keys.
 fn printable_metadata(value: &[u8]) -> Option<String> {
-    match AnyRecord::decode(value) {
-        Ok(AnyRecord::Security(record)) => Some(record.to_string()),
-        Ok(AnyRecord::Mirror(record)) => Some(format!("{record:?}")),
+    match MetadataRecord::decode(value) {
+        Ok(MetadataRecord::Security(record)) => Some(record.to_string()),
+        Ok(MetadataRecord::Mirror(record)) => Some(format!("{record:?}")),
         _ => may_hold_scram_keys(value).then(|| "[hidden]".to_owned()),
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ringlog_base::types::{DirectoryId, Monotonic, NodeId, TopicId, TopicIdPartition, Withdrawal};
 use ringlog_machines::metadata::{
-    AnyRecord, MetadataDelta, MetadataImage, MetadataRecord, PartitionRecord, TopicRecord,
+    MetadataDelta, MetadataImage, MetadataRecord, PartitionRecord, TopicRecord,
 };
 use ringlog_settings::config::{BalanceSettings, BrokerConfig};
 
@@ -71,9 +71,9 @@ impl GeneratedCluster {
     }
 
     fn apply(&mut self, record: MetadataRecord) {
-        let (record, mut delta) = (AnyRecord::Base(record), MetadataDelta::default());
+        let mut delta = MetadataDelta::default();
         self.image
-            .apply_any(&record, &mut delta)
+            .apply(&record, &mut delta)
             .expect("the record is valid");
     }
 

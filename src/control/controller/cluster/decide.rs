@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ringlog_base::types::{Monotonic, NodeId, Release, TopicId};
 use ringlog_machines::metadata::{
-    AnyRecord, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, FeatureRecord, MetadataRecord,
+    CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, FeatureRecord, MetadataRecord,
 };
 use ringlog_settings::config::BrokerConfig;
 
@@ -13,7 +13,7 @@ use super::draft::Draft;
 use super::request::{ClusterDecision, ClusterReply, ClusterRequest, Rejection};
 use super::soft_state::{ClusterSettings, SoftState};
 use crate::controller::{
-    Controller, ControllerRequest, MirrorChange, MirrorRequest, MirrorStep, bootstrap_records_at,
+    Controller, ControllerRequest, MirrorChange, MirrorRequest, MirrorStep, bootstrap_records,
 };
 
 impl Controller {
@@ -140,7 +140,7 @@ impl Controller {
             ClusterRequest::Unpin { topic } => return self.unpin(draft, topic.as_deref()),
             ClusterRequest::UnregisterBroker { node_id } => self.unregister(draft, node_id)?,
             ClusterRequest::AlterListenerStores { node_id, request } => {
-                let decision = self.alter_configs(request, true, Some(node_id));
+                let decision = self.alter_configs(request, Some(node_id));
                 self.apply_configs(draft, decision.records)?;
                 return Ok(ClusterReply::Base(decision.reply));
             }
@@ -168,27 +168,30 @@ impl Controller {
 
     /// Returns the records that finalize the features of a new or converted cluster, and that give
     /// a new one its first credentials.
-    fn missing_features(&self) -> Vec<AnyRecord> {
+    fn missing_features(&self) -> Vec<MetadataRecord> {
         let features = self.image.features();
         if self.cluster.is_none() || features.contains_key(CLUSTER_FEATURE) {
             return Vec::new();
         }
         let mut records = match features.is_empty() {
-            true => bootstrap_records_at(self.soft.first_release.unwrap_or(Release::CURRENT)),
+            true => bootstrap_records(self.soft.first_release.unwrap_or(Release::CURRENT)),
             false => Vec::new(),
         };
         records.push(MetadataRecord::Feature(FeatureRecord {
             name: CLUSTER_FEATURE.into(),
             level: CLUSTER_FEATURE_LEVEL,
         }));
-        let mut records = AnyRecord::from_base(records);
         if features.is_empty() {
-            records.extend(self.bootstrap.records().map(AnyRecord::Security));
+            records.extend(self.bootstrap.records().map(MetadataRecord::Security));
         }
         records
     }
 
-    fn apply_configs(&self, draft: &mut Draft, records: Vec<AnyRecord>) -> Result<(), Rejection> {
+    fn apply_configs(
+        &self,
+        draft: &mut Draft,
+        records: Vec<MetadataRecord>,
+    ) -> Result<(), Rejection> {
         if records.is_empty() {
             return Ok(());
         }
@@ -239,7 +242,7 @@ impl Controller {
             _ => {}
         }
         let alters_configs = matches!(request, ControllerRequest::AlterConfigs(_));
-        let decision = self.decide(draft.now, &[], request);
+        let decision = self.decide(&[], request);
         if alters_configs {
             self.apply_configs(draft, decision.records)?;
         } else {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, Release};
-use ringlog_machines::metadata::{AnyRecord, ClusterRecord, Degradation};
+use ringlog_machines::metadata::{ClusterRecord, Degradation, MetadataRecord};
 use ringlog_settings::config::DegradationSettings;
 
 use super::draft::{Draft, all_partitions};
@@ -134,7 +134,7 @@ impl Controller {
                 continue;
             }
             let record = ClusterRecord::Degradation(id, Some(degradation));
-            draft.apply(AnyRecord::Cluster(record))?;
+            draft.apply(MetadataRecord::Cluster(record))?;
             draft.notices.push(format!(
                 "broker {id} is degraded, and leaves the ISRs that can do without it: broker \
                  {witness} waited for commits, and found that {slow}"
@@ -247,7 +247,9 @@ impl Controller {
         }
         let notice = format!("broker {id} is no longer degraded: {reason}");
         draft.notices.push(notice);
-        draft.apply(AnyRecord::Cluster(ClusterRecord::Degradation(id, None)))
+        draft.apply(MetadataRecord::Cluster(ClusterRecord::Degradation(
+            id, None,
+        )))
     }
 
     /// Takes an operator's order.
@@ -274,7 +276,7 @@ impl Controller {
             ..Degradation::default()
         };
         let record = ClusterRecord::Degradation(id, Some(degradation));
-        draft.apply(AnyRecord::Cluster(record))?;
+        draft.apply(MetadataRecord::Cluster(record))?;
         let notice = format!("broker {id} is degraded by an operator's order");
         draft.notices.push(notice);
         self.leave_out(draft, id, false);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use ringlog_base::types::{KafkaErrorCode, Monotonic, PartitionIndex, TopicIdPartition};
-use ringlog_machines::metadata::{AnyRecord, MetadataDelta, MetadataImage, PartitionImage};
+use ringlog_machines::metadata::{MetadataDelta, MetadataImage, MetadataRecord, PartitionImage};
 
 use super::partition_change::PartitionChange;
 use super::request::{ClusterDecision, ClusterReply, Rejection};
@@ -18,7 +18,7 @@ pub(super) struct Draft {
     /// Includes the draft's changes to brokers and settings, but not those to partitions.
     pub(super) image: MetadataImage,
     pub(super) notices: Vec<String>,
-    records: Vec<AnyRecord>,
+    records: Vec<MetadataRecord>,
     partitions: BTreeMap<TopicIdPartition, PartitionChange>,
 }
 
@@ -35,16 +35,16 @@ impl Draft {
     }
 
     /// Adds a record about a broker or a setting, and applies it to the draft's image.
-    pub(super) fn apply(&mut self, record: AnyRecord) -> Result<(), Rejection> {
+    pub(super) fn apply(&mut self, record: MetadataRecord) -> Result<(), Rejection> {
         self.image
-            .apply_any(&record, &mut MetadataDelta::default())
+            .apply(&record, &mut MetadataDelta::default())
             .map_err(|error| Rejection::invalid(error.to_string()))?;
         self.records.push(record);
         Ok(())
     }
 
     /// Adds records that no later step depends on.
-    pub(super) fn append(&mut self, records: Vec<AnyRecord>) {
+    pub(super) fn append(&mut self, records: Vec<MetadataRecord>) {
         self.records.extend(records);
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringlog_base::types::{NodeId, Release};
-use ringlog_machines::metadata::{AnyRecord, BrokerState, ClusterRecord};
+use ringlog_machines::metadata::{BrokerState, ClusterRecord, MetadataRecord};
 
 use super::draft::{Draft, all_partitions};
 use super::partition_change::NO_LEADER;
@@ -166,7 +166,9 @@ impl Controller {
             && cordoned != self.image.cordoned_directories(node_id)
             && self.image.finalized_release() >= Release::V0_3
         {
-            draft.apply(AnyRecord::Cluster(ClusterRecord::Cordon(node_id, cordoned)))?;
+            draft.apply(MetadataRecord::Cluster(ClusterRecord::Cordon(
+                node_id, cordoned,
+            )))?;
         }
         Ok(())
     }
@@ -190,7 +192,7 @@ impl Controller {
             return Ok(());
         }
         for broker in ids.iter().filter_map(|id| self.image.broker(*id)) {
-            draft.apply(AnyRecord::Cluster(ClusterRecord::BrokerState {
+            draft.apply(MetadataRecord::Cluster(ClusterRecord::BrokerState {
                 node_id: broker.node_id,
                 broker_epoch: broker.broker_epoch,
                 state,

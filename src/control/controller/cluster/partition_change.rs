@@ -2,8 +2,7 @@
 
 use ringlog_base::types::{DirectoryId, NodeId, Release, TopicIdPartition};
 use ringlog_machines::metadata::{
-    AnyRecord, ClusterRecord, MetadataImage, MetadataRecord, PartitionExtra, PartitionImage,
-    PartitionRecord,
+    ClusterRecord, MetadataImage, MetadataRecord, PartitionExtra, PartitionImage, PartitionRecord,
 };
 
 use super::request::ReplicaFault;
@@ -157,7 +156,7 @@ impl PartitionChange {
     pub(super) fn write_records(
         self,
         image: &MetadataImage,
-        records: &mut Vec<AnyRecord>,
+        records: &mut Vec<MetadataRecord>,
     ) -> Option<()> {
         let (of, state) = (self.of, self.state);
         let old = image.partition(of)?;
@@ -169,21 +168,19 @@ impl PartitionChange {
         if !(bumps_leader_epoch || self.bumps_partition_epoch || has_new_extra || state != *old) {
             return Some(());
         }
-        records.push(AnyRecord::Base(MetadataRecord::Partition(
-            PartitionRecord {
-                topic_id: of.topic_id,
-                partition: of.partition,
-                replicas: state.replicas,
-                isr: state.isr,
-                leader: state.leader,
-                leader_epoch: old.leader_epoch.checked_add(bumps_leader_epoch.into())?,
-                partition_epoch: old.partition_epoch.checked_add(1)?,
-                directories: state.directories,
-            },
-        )));
+        records.push(MetadataRecord::Partition(PartitionRecord {
+            topic_id: of.topic_id,
+            partition: of.partition,
+            replicas: state.replicas,
+            isr: state.isr,
+            leader: state.leader,
+            leader_epoch: old.leader_epoch.checked_add(bumps_leader_epoch.into())?,
+            partition_epoch: old.partition_epoch.checked_add(1)?,
+            directories: state.directories,
+        }));
         if has_new_extra {
             let record = ClusterRecord::PartitionExtra(of, self.extra);
-            records.push(AnyRecord::Cluster(record));
+            records.push(MetadataRecord::Cluster(record));
         }
         Some(())
     }

@@ -1,7 +1,7 @@
 //! Prepares a surviving voter's metadata to found a new quorum.
 
 use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId};
-use ringlog_machines::metadata::{AnyRecord, MetadataRecord, encode_entry};
+use ringlog_machines::metadata::{MetadataRecord, encode_entry};
 
 use super::draft::{Draft, all_partitions, partition_name};
 use super::request::{ClusterReply, Rejection};
@@ -34,7 +34,7 @@ impl Controller {
         }
         let mut records = draft.finish(ClusterReply::Done).map_err(reason)?.records;
         for record in &mut records {
-            if let AnyRecord::Base(MetadataRecord::Partition(partition)) = record {
+            if let MetadataRecord::Partition(partition) = record {
                 partition.leader_epoch = partition.leader_epoch.saturating_add(LEADER_EPOCH_GAP);
             }
         }

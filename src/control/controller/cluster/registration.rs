@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ringlog_base::types::{DirectoryId, KafkaErrorCode, NodeId, TopicIdPartition};
 use ringlog_machines::metadata::{
-    AnyRecord, BrokerState, BrokerStatus, ClusterRecord, RegisterBroker,
+    BrokerState, BrokerStatus, ClusterRecord, MetadataRecord, RegisterBroker,
 };
 
 use super::draft::{Draft, all_partitions};
@@ -77,7 +77,9 @@ impl Controller {
             min_insync_replicas: Some(request.min_insync_replicas).filter(|it| *it > 0),
             directories: request.directories.clone(),
         };
-        draft.apply(AnyRecord::Cluster(ClusterRecord::Register(broker, status)))?;
+        draft.apply(MetadataRecord::Cluster(ClusterRecord::Register(
+            broker, status,
+        )))?;
         self.review_replicas(draft, &request, is_replaced);
         let notice = self.notice_of_few_replicas(&draft.image);
         draft
@@ -163,7 +165,7 @@ impl Controller {
             return Err(Rejection::not_registered(node_id));
         }
         self.cluster_settings()?;
-        draft.apply(AnyRecord::Cluster(ClusterRecord::Unregister(node_id)))?;
+        draft.apply(MetadataRecord::Cluster(ClusterRecord::Unregister(node_id)))?;
         let mut replica_count = 0;
         for (of, state) in all_partitions(&self.image) {
             if !state.replicas.contains(&node_id) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ringlog_machines::metadata::{
-    AnyRecord, ClusterRecord, MetadataDelta, encode_entry, split_entry,
+    ClusterRecord, MetadataDelta, MetadataRecord, encode_entry, split_entry,
 };
 
 use crate::controller::Controller;
@@ -17,8 +17,8 @@ impl Controller {
         let history = deleted
             .map(ClusterRecord::DeletedTopic)
             .chain(self.latest_epoch.map(ClusterRecord::LatestEpoch));
-        let mut records = self.image.full_snapshot();
-        records.extend(history.map(AnyRecord::Cluster));
+        let mut records = self.image.snapshot();
+        records.extend(history.map(MetadataRecord::Cluster));
         encode_entry(&records)
     }
 
@@ -40,9 +40,11 @@ impl Controller {
     pub fn replay_entry(&mut self, entry: &Bytes) -> Result<(), String> {
         let mut delta = MetadataDelta::default();
         for bytes in split_entry(entry).map_err(|error| error.to_string())? {
-            let record = AnyRecord::decode(bytes).map_err(|error| error.to_string())?;
-            self.image.check_cluster_rules(&record)?;
-            self.replay_any(&record, &mut delta)
+            let record = MetadataRecord::decode(bytes).map_err(|error| error.to_string())?;
+            self.image
+                .check_cluster_rules(&record)
+                .map_err(|error| error.to_string())?;
+            self.replay(&record, &mut delta)
                 .map_err(|error| error.to_string())?;
         }
         Ok(())

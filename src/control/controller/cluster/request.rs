@@ -10,7 +10,7 @@ use ringlog_base::types::{
     DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Release,
     TopicIdPartition,
 };
-use ringlog_machines::metadata::{AnyRecord, Degradation, RegisterBroker};
+use ringlog_machines::metadata::{Degradation, MetadataRecord, RegisterBroker};
 use ringlog_settings::security::scram::CredentialId;
 use serde::{Deserialize, Serialize};
 
@@ -356,7 +356,7 @@ impl PartitionResult {
 /// The records of one atomic entry, and the response to send after it is committed.
 #[derive(Debug)]
 pub struct ClusterDecision {
-    pub records: Vec<AnyRecord>,
+    pub records: Vec<MetadataRecord>,
     pub reply: ClusterReply,
     /// Logged as warnings after the commit.
     pub notices: Vec<String>,

@@ -114,8 +114,11 @@ impl Cluster {
         if !decision.records.is_empty() {
             let (mut applied, mut delta) = (before.clone(), MetadataDelta::default());
             for record in &decision.records {
-                assert_eq!(AnyRecord::decode(&record.encode()).as_ref(), Ok(record));
-                applied.apply_any(record, &mut delta).expect("applies");
+                assert_eq!(
+                    MetadataRecord::decode(&record.encode()).as_ref(),
+                    Ok(record)
+                );
+                applied.apply(record, &mut delta).expect("applies");
             }
             let entry = encode_entry(&decision.records);
             self.controller.replay_entry(&entry).expect("replays");

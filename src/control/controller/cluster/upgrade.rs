@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use ringlog_base::types::{KafkaErrorCode, NodeId, Release};
 use ringlog_machines::metadata::{
-    AnyRecord, BrokerStatus, ClusterRecord, FeatureRecord, MetadataImage, MetadataRecord,
-    RegisterBroker,
+    BrokerStatus, ClusterRecord, FeatureRecord, MetadataImage, MetadataRecord, RegisterBroker,
 };
 
 use super::draft::{Draft, all_partitions, partition_name};
@@ -38,7 +37,7 @@ impl Controller {
         let mut trial = Draft::new(&self.image, draft.now, draft.index);
         let next = if validate_only { &mut trial } else { draft };
         for record in FeatureRecord::finalizing(release) {
-            next.apply(AnyRecord::Base(MetadataRecord::Feature(record)))?;
+            next.apply(MetadataRecord::Feature(record))?;
         }
         for broker in self.image.brokers() {
             self.record_unset_min_isr(next, broker.node_id)?;
@@ -69,7 +68,7 @@ impl Controller {
                 ..status.clone()
             };
             let record = ClusterRecord::Register(RegisterBroker::clone(broker), status);
-            draft.apply(AnyRecord::Cluster(record))?;
+            draft.apply(MetadataRecord::Cluster(record))?;
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use ringlog_base::protocol::balance::WithdrawalChange;
 use ringlog_base::types::{KafkaErrorCode, NodeId, Release, Withdrawal};
-use ringlog_machines::metadata::{AnyRecord, ClusterRecord, MetadataImage, PartitionImage};
+use ringlog_machines::metadata::{ClusterRecord, MetadataImage, MetadataRecord, PartitionImage};
 
 use super::draft::{Draft, all_partitions};
 use super::elections::REBALANCE_ELECTIONS_MAX;
@@ -35,7 +35,7 @@ impl Controller {
         if wanted == current {
             return Ok(());
         }
-        draft.apply(AnyRecord::Cluster(ClusterRecord::Withdrawal(
+        draft.apply(MetadataRecord::Cluster(ClusterRecord::Withdrawal(
             node_id, wanted,
         )))?;
         let verb = if change.is_cancelled {

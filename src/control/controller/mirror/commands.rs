@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ringlog_base::protocol::MirrorSpec;
 use ringlog_base::types::{KafkaErrorCode, MirrorPhase, Release};
 use ringlog_machines::metadata::{
-    AnyRecord, MirrorImage, MirrorRecord, can_be_mirrored, validate_topic_name,
+    MetadataRecord, MirrorImage, MirrorRecord, can_be_mirrored, validate_topic_name,
 };
 use ringlog_settings::config::{Overrides, RESTORED_FROM};
 
@@ -20,7 +20,7 @@ const MIRRORS_MAX: usize = 32;
 /// The bytes of a mirror's options, as JSON.
 const SPEC_SIZE_MAX: usize = 64 << 10;
 
-pub(super) type Decided = Result<Vec<AnyRecord>, MirrorRejection>;
+pub(super) type Decided = Result<Vec<MetadataRecord>, MirrorRejection>;
 
 /// Runs the checks that depend on neither cluster. `stored` has the options that `spec` replaces.
 pub fn check_mirror_spec(
@@ -73,14 +73,17 @@ pub fn check_mirror_spec(
 }
 
 /// Returns the record of a mirror's next epoch.
-pub(super) fn successor(mirror: &MirrorImage, edit: impl FnOnce(&mut MirrorImage)) -> AnyRecord {
+pub(super) fn successor(
+    mirror: &MirrorImage,
+    edit: impl FnOnce(&mut MirrorImage),
+) -> MetadataRecord {
     let mut next = mirror.clone();
     next.epoch += 1;
     edit(&mut next);
     if !next.is_restored {
         next.trusted.clear();
     }
-    AnyRecord::Mirror(MirrorRecord::Mirror(Arc::new(next)))
+    MetadataRecord::Mirror(MirrorRecord::Mirror(Arc::new(next)))
 }
 
 impl Controller {
@@ -92,7 +95,7 @@ impl Controller {
         index: u64,
         directories: &[DirectorySpace],
         MirrorRequest { name, change }: MirrorRequest,
-    ) -> Result<Vec<AnyRecord>, MirrorRejection> {
+    ) -> Result<Vec<MetadataRecord>, MirrorRejection> {
         use MirrorPhase::{Paused, Promoted, Promoting, Running};
         let finalized = self.image.check_finalized(Release::V0_4, "A mirror");
         finalized.map_err(|it| MirrorRejection::new(KafkaErrorCode::UNSUPPORTED_VERSION, it))?;
@@ -171,7 +174,9 @@ impl Controller {
         }
         self.check_mirror_count()?;
         self.check_added_topics(&new, topics)?;
-        Ok(vec![AnyRecord::Mirror(MirrorRecord::Mirror(Arc::new(new)))])
+        Ok(vec![MetadataRecord::Mirror(MirrorRecord::Mirror(
+            Arc::new(new),
+        ))])
     }
 
     pub(super) fn check_mirror_count(&self) -> Result<(), MirrorRejection> {
@@ -307,13 +312,13 @@ impl Controller {
                 topic.name
             )));
         }
-        Ok(vec![AnyRecord::Mirror(MirrorRecord::Remove(Arc::clone(
-            &mirror.name,
-        )))])
+        Ok(vec![MetadataRecord::Mirror(MirrorRecord::Remove(
+            Arc::clone(&mirror.name),
+        ))])
     }
 }
 
-fn force_promotion(mirror: &MirrorImage) -> Vec<AnyRecord> {
+fn force_promotion(mirror: &MirrorImage) -> Vec<MetadataRecord> {
     if mirror.phase == MirrorPhase::Promoting && mirror.verified_end_sum.is_none() {
         return Vec::new();
     }

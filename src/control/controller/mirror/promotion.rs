@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringlog_base::types::{LeaderEpoch, MirrorPhase, Release, TopicId, TopicIdPartition};
-use ringlog_machines::metadata::{
-    AnyRecord, MetadataRecord, MirrorImage, MirrorRecord, PromotedTopic,
-};
+use ringlog_machines::metadata::{MetadataRecord, MirrorImage, MirrorRecord, PromotedTopic};
 
 use super::commands::{Decided, successor};
 use super::request::SealedMirror;
@@ -43,7 +41,7 @@ impl Controller {
             .max(self.latest_epoch.unwrap_or(0))
             .saturating_add(1);
         let partitions = self.image.partitions_of_mirror(&mirror.name);
-        let mut records = AnyRecord::from_base(partitions.filter_map(|(_, of)| {
+        let mut records = Vec::from_iter(partitions.filter_map(|(_, of)| {
             let record = self.image.partition(of)?.led_in(of, leader_epoch);
             Some(MetadataRecord::Partition(record))
         }));
@@ -91,6 +89,6 @@ impl Controller {
         let known = BTreeSet::from_iter(self.image.source_commits());
         let commits = sealed.commits.into_iter().filter(|it| !known.contains(it));
         records.extend(commits.map(MirrorRecord::Commit));
-        Ok(records.into_iter().map(AnyRecord::Mirror).collect())
+        Ok(records.into_iter().map(MetadataRecord::Mirror).collect())
     }
 }

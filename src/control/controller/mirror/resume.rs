@@ -1,7 +1,7 @@
 //! Pauses mirrors after a restore, and resumes them with an operator's waivers.
 
 use ringlog_base::types::{MirrorPhase, MirrorStop, Release, Timestamp, TopicId, TopicIdPartition};
-use ringlog_machines::metadata::{AnyRecord, MirrorImage, MirrorRecord, MirroredTopic};
+use ringlog_machines::metadata::{MetadataRecord, MirrorImage, MirrorRecord, MirroredTopic};
 
 use super::commands::{Decided, successor};
 use super::request::MirrorRejection;
@@ -13,14 +13,17 @@ impl Controller {
         &self,
         mirror: &MirrorImage,
         mut edit: impl FnMut(TopicId, &mut MirroredTopic),
-    ) -> Vec<AnyRecord> {
+    ) -> Vec<MetadataRecord> {
         let edited = self
             .image
             .topics_of_mirror(&mirror.name)
             .filter_map(|(topic, old)| {
                 let mut new = old.clone();
                 edit(topic.topic_id, &mut new);
-                (new != *old).then_some(AnyRecord::Mirror(MirrorRecord::Topic(topic.topic_id, new)))
+                (new != *old).then_some(MetadataRecord::Mirror(MirrorRecord::Topic(
+                    topic.topic_id,
+                    new,
+                )))
             });
         edited.collect()
     }
@@ -28,7 +31,7 @@ impl Controller {
     /// Returns the records that mark mirrors as restored, and pause those that run. Waivers end,
     /// because they may be from before a promotion.
     #[doc(hidden)]
-    pub fn pause_restored_mirrors(&self) -> Vec<AnyRecord> {
+    pub fn pause_restored_mirrors(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         for mirror in self.image.mirrors().filter(|it| it.is_changed_by_restore()) {
             records.extend(self.edit_mirrored_topics(mirror, |_, it| it.catching_up.clear()));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::metadata::{AnyRecord, MirrorImage, MirrorRecord, mirror_pattern};
+use ringlog_machines::metadata::{MetadataRecord, MirrorImage, MirrorRecord, mirror_pattern};
 use ringlog_settings::security::acl::{Acl, PatternType, ResourceType};
 
 use super::commands::{Decided, check_mirror_spec, successor};
@@ -74,7 +74,7 @@ impl Controller {
         let rest = successor(old, |it| it.split_topics.extend(names));
         Ok(records
             .into_iter()
-            .map(AnyRecord::Mirror)
+            .map(MetadataRecord::Mirror)
             .chain([rest])
             .collect())
     }

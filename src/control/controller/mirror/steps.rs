@@ -8,7 +8,7 @@ use ringlog_base::types::{
     KafkaErrorCode, MirrorPhase, PartitionIndex, Release, TopicId, TopicIdPartition,
 };
 use ringlog_machines::metadata::{
-    AnyRecord, ConfigResourceType, MIN_ISR_KEY, MirrorImage, MirrorRecord, MirroredTopic,
+    ConfigResourceType, MIN_ISR_KEY, MetadataRecord, MirrorImage, MirrorRecord, MirroredTopic,
     SecurityRecord, TopicImage,
 };
 use ringlog_settings::config::Overrides;
@@ -78,13 +78,15 @@ impl Controller {
                 let (_, mirrored) = self.topic_of_mirror(mirror, of.topic_id)?;
                 self.image.partition(of).ok_or_else(outdated)?;
                 let is_new = !mirrored.stops.contains_key(&of.partition);
-                let record = AnyRecord::Mirror(MirrorRecord::Stop(of, stop));
+                let record = MetadataRecord::Mirror(MirrorRecord::Stop(of, stop));
                 Ok(Vec::from_iter(is_new.then_some(record)))
             }
             MirrorStep::SourceEpoch(epoch) => {
                 let is_new = epoch > self.image.mirror_source_epoch(&mirror.name);
                 let record = MirrorRecord::SourceEpoch(Arc::clone(&mirror.name), epoch);
-                Ok(Vec::from_iter(is_new.then_some(AnyRecord::Mirror(record))))
+                Ok(Vec::from_iter(
+                    is_new.then_some(MetadataRecord::Mirror(record)),
+                ))
             }
             MirrorStep::SourceBrokers(addresses) => self.record_source_brokers(mirror, addresses),
             MirrorStep::CaughtUp(partitions) => Ok(self.end_catching_up(mirror, partitions)),
@@ -106,7 +108,7 @@ impl Controller {
         }
         MirrorRejection::unless_finalized(&self.image, "Storing the source's brokers")?;
         let record = MirrorRecord::SourceBrokers(Arc::clone(&mirror.name), addresses);
-        Ok(vec![AnyRecord::Mirror(record)])
+        Ok(vec![MetadataRecord::Mirror(record)])
     }
 
     /// Gives a new topic its source's min ISR, unless it gets as much or the mirror sets one.
@@ -168,7 +170,6 @@ impl Controller {
         let mut records = Vec::new();
         self.create_topic(topic, &mut records, &mut self.directory_placer(directories))
             .map_err(|it| MirrorRejection::new(it.0, it.1))?;
-        let mut records = AnyRecord::from_base(records);
         records.push(self.with_first_copies(topic.topic_id, mirrored, 0..topic.partition_count));
         Ok(records)
     }
@@ -199,10 +200,7 @@ impl Controller {
             &mut self.directory_placer(directories),
         )
         .map_err(|it| MirrorRejection::new(it.0, it.1))?;
-        let (mut records, added) = (
-            AnyRecord::from_base(records),
-            topic.partitions.len() as i32..count,
-        );
+        let added = topic.partitions.len() as i32..count;
         records.push(self.with_first_copies(topic_id, mirrored.clone(), added));
         Ok(records)
     }
@@ -212,14 +210,18 @@ impl Controller {
         topic_id: TopicId,
         mut topic: MirroredTopic,
         added: Range<PartitionIndex>,
-    ) -> AnyRecord {
+    ) -> MetadataRecord {
         if self.image.finalized_release() >= Release::V0_5 {
             topic.catching_up.extend(added);
         }
-        AnyRecord::Mirror(MirrorRecord::Topic(topic_id, topic))
+        MetadataRecord::Mirror(MirrorRecord::Topic(topic_id, topic))
     }
 
-    fn end_catching_up(&self, mirror: &MirrorImage, done: Vec<TopicIdPartition>) -> Vec<AnyRecord> {
+    fn end_catching_up(
+        &self,
+        mirror: &MirrorImage,
+        done: Vec<TopicIdPartition>,
+    ) -> Vec<MetadataRecord> {
         let done = BTreeSet::from_iter(done);
         self.edit_mirrored_topics(mirror, |topic_id, topic| {
             topic.catching_up.retain(|&partition| {
@@ -242,9 +244,7 @@ impl Controller {
             name: self.topic_of_mirror(mirror, id)?.0.name.to_string(),
             change: ConfigChange::Each(operations.collect()),
         };
-        let altered = self.alter_resource(&resource, None);
-        altered
-            .map(AnyRecord::from_base)
+        self.alter_resource(&resource, None)
             .map_err(|it| MirrorRejection::new(it.0, it.1))
     }
 
@@ -261,7 +261,7 @@ impl Controller {
                 continue;
             }
             let mirror = Arc::clone(&mirror.name);
-            ownership.push(AnyRecord::Mirror(MirrorRecord::Acl {
+            ownership.push(MetadataRecord::Mirror(MirrorRecord::Acl {
                 mirror,
                 acl,
                 is_copied,

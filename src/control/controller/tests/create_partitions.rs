@@ -232,7 +232,7 @@ fn a_growth_that_is_only_validated_changes_nothing() {
         topics: vec![grown("a", 3), grown("x", 3)],
         validate_only: true,
     });
-    let outcome = driven.controller.evaluate(Monotonic(0), &[], request);
+    let outcome = driven.controller.decide(&[], request);
     assert!(outcome.records.is_empty());
     let ControllerResponse::CreatePartitions(results) = outcome.reply else {
         panic!("{:?}", outcome.reply);

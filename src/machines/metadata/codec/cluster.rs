@@ -8,7 +8,7 @@ use ringlog_base::types::{ByteReader, DirectoryId, MoveReason, TopicIdPartition,
 
 use super::{FRAME_VERSION, Reader, RecordError, Writer};
 use crate::metadata::{
-    AnyRecord, BrokerState, BrokerStatus, ClusterRecord, Degradation, PartitionExtra,
+    BrokerState, BrokerStatus, ClusterRecord, Degradation, MetadataRecord, PartitionExtra,
 };
 
 const REGISTER: u64 = 9;
@@ -34,7 +34,7 @@ pub(super) const FIRST_KIND: u64 = REGISTER;
 pub(super) const LAST_KIND: u64 = LATEST_EPOCH;
 
 /// Encodes records that are applied atomically. The result is never empty.
-pub fn encode_entry(records: &[AnyRecord]) -> Bytes {
+pub fn encode_entry(records: &[MetadataRecord]) -> Bytes {
     let mut out = Writer(vec![FRAME_VERSION]);
     out.unsigned(records.len() as u64);
     for record in records {
@@ -279,11 +279,11 @@ mod tests {
             (Some(Withdrawal::Drain), 1),
             (Some(Withdrawal::Maintenance), 2),
         ] {
-            let record = AnyRecord::Cluster(ClusterRecord::Withdrawal(3, withdrawal));
+            let record = MetadataRecord::Cluster(ClusterRecord::Withdrawal(3, withdrawal));
             assert_eq!(record.encode(), [1, 22, 0, 6, last]);
-            assert_eq!(AnyRecord::decode(&record.encode()), Ok(record));
+            assert_eq!(MetadataRecord::decode(&record.encode()), Ok(record));
         }
-        assert!(AnyRecord::decode(&[1, 22, 0, 6, 3]).is_err());
+        assert!(MetadataRecord::decode(&[1, 22, 0, 6, 3]).is_err());
     }
 
     #[test]
@@ -301,9 +301,9 @@ mod tests {
                 [&[1, 1][..], &[7; 16], &[1, 2]].concat(),
             ),
         ] {
-            let record = AnyRecord::Cluster(ClusterRecord::Degradation(3, degradation));
+            let record = MetadataRecord::Cluster(ClusterRecord::Degradation(3, degradation));
             assert_eq!(record.encode(), [&[1, 60, 0, 6][..], &last].concat());
-            assert_eq!(AnyRecord::decode(&record.encode()), Ok(record));
+            assert_eq!(MetadataRecord::decode(&record.encode()), Ok(record));
         }
     }
 
@@ -327,10 +327,10 @@ mod tests {
                 is_pinned: version == 3,
                 ..PartitionExtra::default()
             };
-            let record = AnyRecord::Cluster(ClusterRecord::PartitionExtra(of, extra));
+            let record = MetadataRecord::Cluster(ClusterRecord::PartitionExtra(of, extra));
             let bytes = [&[1, 12, version][..], &[7; 16], &[2, 0, 0, 0, 0, 0], last].concat();
             assert_eq!(record.encode(), bytes);
-            assert_eq!(AnyRecord::decode(&bytes).unwrap(), record);
+            assert_eq!(MetadataRecord::decode(&bytes).unwrap(), record);
         }
     }
 }

@@ -300,7 +300,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::metadata::AnyRecord;
+    use crate::metadata::MetadataRecord;
 
     const PARTITION: TopicIdPartition = TopicIdPartition {
         topic_id: TopicId([7; 16]),
@@ -308,10 +308,10 @@ mod tests {
     };
 
     fn check(record: MirrorRecord, parts: &[&[u8]]) {
-        let (record, bytes) = (AnyRecord::Mirror(record), parts.concat());
+        let (record, bytes) = (MetadataRecord::Mirror(record), parts.concat());
         assert_eq!(record.encode(), bytes);
-        assert_eq!(AnyRecord::decode(&bytes), Ok(record));
-        assert!((0..bytes.len()).all(|size| AnyRecord::decode(&bytes[..size]).is_err()));
+        assert_eq!(MetadataRecord::decode(&bytes), Ok(record));
+        assert!((0..bytes.len()).all(|size| MetadataRecord::decode(&bytes[..size]).is_err()));
     }
 
     #[test]

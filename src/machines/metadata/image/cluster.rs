@@ -10,7 +10,7 @@ use ringlog_base::types::{
 
 use super::{ApplyError, MetadataImage, only_forward};
 use crate::metadata::{
-    AnyRecord, BrokerState, BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, ClusterRecord,
+    BrokerState, BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, ClusterRecord,
     MetadataDelta, MetadataRecord, PartitionExtra, RegisterBroker,
 };
 
@@ -32,7 +32,7 @@ static NO_EXTRA: PartitionExtra = PartitionExtra {
 pub(super) type TopicExtras = BTreeMap<PartitionIndex, PartitionExtra>;
 
 /// The IDs of the most recently deleted topics, oldest first. Comparisons of images ignore them,
-/// because the public [`MetadataImage::snapshot`] cannot express them.
+/// because [`MetadataImage::snapshot`] omits them. The controller adds them to its snapshots.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DeletedTopics(Arc<VecDeque<TopicId>>);
 
@@ -192,35 +192,31 @@ impl MetadataImage {
         !cordoned.is_empty() && online.all(|it| cordoned.contains(it))
     }
 
-    /// Checks what [`ApplyError`] has no variants for: feature levels and broker epochs.
+    /// Checks feature levels and broker epochs, before a record of the quorum's log is applied.
     #[doc(hidden)]
-    pub fn check_cluster_rules(&self, record: &AnyRecord) -> Result<(), String> {
+    pub fn check_cluster_rules(&self, record: &MetadataRecord) -> Result<(), ApplyError> {
         use ClusterRecord::{DeletedTopic, LatestEpoch};
         match record {
-            AnyRecord::Base(MetadataRecord::Feature(feature))
+            MetadataRecord::Feature(feature)
                 if &*feature.name == CLUSTER_FEATURE
                     && !(1..=CLUSTER_FEATURE_LEVEL).contains(&feature.level) =>
             {
-                Err(format!(
-                    "the cluster uses {CLUSTER_FEATURE} {}, but this release supports only levels \
-                     1 to {CLUSTER_FEATURE_LEVEL}; upgrade this node",
-                    feature.level
-                ))
+                Err(ApplyError::UnsupportedClusterLevel(feature.level))
             }
             // The snapshot that converts a single node precedes the feature.
-            AnyRecord::Cluster(DeletedTopic(_) | LatestEpoch(_)) => Ok(()),
-            AnyRecord::Cluster(_) if !self.features.contains_key(CLUSTER_FEATURE) => Err(format!(
-                "a cluster metadata record precedes the feature {CLUSTER_FEATURE}"
-            )),
-            AnyRecord::Cluster(ClusterRecord::BrokerState {
+            MetadataRecord::Cluster(DeletedTopic(_) | LatestEpoch(_)) => Ok(()),
+            MetadataRecord::Cluster(_) if !self.features.contains_key(CLUSTER_FEATURE) => {
+                Err(ApplyError::NoClusterFeature)
+            }
+            MetadataRecord::Cluster(ClusterRecord::BrokerState {
                 node_id,
                 broker_epoch,
                 ..
             }) if self.broker(*node_id).map(|b| b.broker_epoch) != Some(*broker_epoch) => {
-                Err(format!(
-                    "metadata record refers to broker {node_id} with epoch {broker_epoch}, which \
-                     is not registered"
-                ))
+                Err(ApplyError::UnknownBroker {
+                    node_id: *node_id,
+                    broker_epoch: *broker_epoch,
+                })
             }
             _ => Ok(()),
         }
@@ -310,32 +306,30 @@ impl MetadataImage {
         Ok(())
     }
 
-    /// Adds the cluster's records to the rest of a snapshot.
-    pub(super) fn complete_snapshot(&self, records: &mut Vec<AnyRecord>) {
-        records.retain(|record| match record.as_base() {
-            Some(MetadataRecord::RegisterBroker(b)) => !self.statuses.contains_key(&b.node_id),
-            _ => true,
-        });
-        records.extend(self.brokers().filter_map(|broker| {
-            let status = self.statuses.get(&broker.node_id)?.clone();
-            let record = ClusterRecord::Register(RegisterBroker::clone(broker), status);
-            Some(AnyRecord::Cluster(record))
-        }));
+    /// Returns the cluster's part of a snapshot.
+    pub(super) fn cluster_records(&self) -> Vec<ClusterRecord> {
+        let mut records = Vec::new();
+        for broker in self.brokers() {
+            if let Some(status) = self.statuses.get(&broker.node_id) {
+                let broker = RegisterBroker::clone(broker);
+                records.push(ClusterRecord::Register(broker, status.clone()));
+            }
+        }
         for (&node_id, directories) in self.cordoned.iter() {
-            let record = ClusterRecord::Cordon(node_id, directories.clone());
-            records.push(AnyRecord::Cluster(record));
+            records.push(ClusterRecord::Cordon(node_id, directories.clone()));
         }
         for (&node_id, &withdrawal) in self.withdrawals.iter() {
-            let record = ClusterRecord::Withdrawal(node_id, Some(withdrawal));
-            records.push(AnyRecord::Cluster(record));
+            records.push(ClusterRecord::Withdrawal(node_id, Some(withdrawal)));
         }
         for (node_id, degradation) in self.degradations() {
-            let record = ClusterRecord::Degradation(node_id, Some(degradation.clone()));
-            records.push(AnyRecord::Cluster(record));
+            records.push(ClusterRecord::Degradation(
+                node_id,
+                Some(degradation.clone()),
+            ));
         }
         for (of, extra) in self.partition_extras() {
-            let record = ClusterRecord::PartitionExtra(of, extra.clone());
-            records.push(AnyRecord::Cluster(record));
+            records.push(ClusterRecord::PartitionExtra(of, extra.clone()));
         }
+        records
     }
 }

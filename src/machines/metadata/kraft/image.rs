@@ -11,12 +11,10 @@ use serde::Deserialize;
 
 use super::record::{KraftError, Partition, PartitionChange, Record, decode_voters};
 use super::security::KraftSecurity;
+use crate::metadata::ConfigResourceType;
 
 /// Largest payload of a batch when decompressed; Kafka does not compress these.
 const RECORDS_SIZE_MAX: usize = 64 << 20;
-
-/// `ConfigResource.Type.TOPIC`
-pub(super) const TOPIC_RESOURCE: i8 = 2;
 
 /// `ControlRecordType.KRAFT_VOTERS`
 const VOTERS: i16 = 6;
@@ -187,7 +185,8 @@ impl KraftImage {
             Record::RemoveTopic(topic_id) => {
                 let topic = self.topics.remove(&topic_id);
                 let topic = topic.ok_or(KraftError::UnknownTopic(topic_id))?;
-                self.configs.remove(&(TOPIC_RESOURCE, topic.name));
+                self.configs
+                    .remove(&(ConfigResourceType::Topic as i8, topic.name));
             }
             Record::Config {
                 resource_type,

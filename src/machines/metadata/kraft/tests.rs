@@ -4,7 +4,7 @@ use ringlog_settings::security::scram::ScramMechanism;
 
 use super::record::{Partition, PartitionChange, Record};
 use super::*;
-use crate::metadata::{AnyRecord, ConfigResource, MetadataDelta, MetadataImage};
+use crate::metadata::{ConfigResource, MetadataDelta, MetadataImage, MetadataRecord};
 
 /// Written by Kafka 4.1.1: see tests/data/README.md.
 const LOG: &[u8] = include_bytes!(
@@ -444,10 +444,10 @@ fn settings_of_topics_and_consumer_groups_are_carried_over_and_no_others() {
     let of_group = image.group_config("g").unwrap();
     assert_eq!(of_group["consumer.session.timeout.ms"], "50000");
     let mut replayed = MetadataImage::default();
-    for record in image.full_snapshot() {
-        let record = AnyRecord::decode(&record.encode()).unwrap();
+    for record in image.snapshot() {
+        let record = MetadataRecord::decode(&record.encode()).unwrap();
         let mut delta = MetadataDelta::default();
-        replayed.apply_any(&record, &mut delta).unwrap();
+        replayed.apply(&record, &mut delta).unwrap();
     }
     assert_eq!(replayed, image);
     for (record, told) in [

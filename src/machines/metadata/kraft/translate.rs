@@ -3,17 +3,12 @@
 use ringlog_base::types::{DirectoryId, NodeId, PartitionIndex, TopicId};
 use ringlog_settings::config::group_overrides;
 
-use super::image::{KraftImage, TOPIC_RESOURCE, Topic};
+use super::image::{KraftImage, Topic};
 use super::record::Partition;
 use crate::metadata::{
-    AnyRecord, CLUSTER_METADATA_TOPIC, ConfigRecord, ConfigResource, GROUP_RESOURCE_TYPE,
-    GroupConfigRecord, MetadataDelta, MetadataImage, MetadataRecord, PartitionRecord,
-    ProducerIdsRecord, TopicRecord,
+    CLUSTER_METADATA_TOPIC, ConfigRecord, ConfigResource, ConfigResourceType, MetadataDelta,
+    MetadataImage, MetadataRecord, PartitionRecord, ProducerIdsRecord, TopicRecord,
 };
-
-/// `ConfigResource.Type` of brokers and of client metrics.
-const BROKER_RESOURCE: i8 = 4;
-const CLIENT_METRICS_RESOURCE: i8 = 16;
 
 /// The override that Kafka sets for all brokers when it enables eligible leader replicas (KIP-966,
 /// which is on in new directories from 4.1): it is only Kafka's default, and must not lower ours.
@@ -58,19 +53,18 @@ pub fn translate(
             next_producer_id: kraft.next_producer_id,
         }));
     }
-    let mut records = AnyRecord::from_base(records);
     translate_configs(kraft, &mut records)?;
     records.extend(
         kraft
             .security
             .translate()?
             .into_iter()
-            .map(AnyRecord::Security),
+            .map(MetadataRecord::Security),
     );
     let mut image = MetadataImage::default();
     let mut delta = MetadataDelta::default();
     for record in &records {
-        let applied = image.apply_any(record, &mut delta);
+        let applied = image.apply(record, &mut delta);
         applied
             .map_err(|error| NotTranslatable(format!("its metadata is inconsistent: {error}")))?;
     }
@@ -166,23 +160,23 @@ fn partition_record(
 
 fn translate_configs(
     kraft: &KraftImage,
-    records: &mut Vec<AnyRecord>,
+    records: &mut Vec<MetadataRecord>,
 ) -> Result<(), NotTranslatable> {
     for ((resource_type, resource), values) in &kraft.configs {
         for (key, value) in values {
-            let what = match *resource_type {
-                TOPIC_RESOURCE => {
-                    records.push(AnyRecord::Base(MetadataRecord::Config(ConfigRecord {
+            let what = match ConfigResourceType::from_code(*resource_type) {
+                Some(ConfigResourceType::Topic) => {
+                    records.push(MetadataRecord::Config(ConfigRecord {
                         resource: ConfigResource::topic(resource.as_str()),
                         key: key.clone(),
                         value: Some(value.clone()),
-                    })));
+                    }));
                     continue;
                 }
-                GROUP_RESOURCE_TYPE => match group_overrides::normalize(key, value) {
+                Some(ConfigResourceType::Group) => match group_overrides::normalize(key, value) {
                     Ok(value) => {
-                        records.push(AnyRecord::GroupConfig(GroupConfigRecord {
-                            group_id: resource.as_str().into(),
+                        records.push(MetadataRecord::Config(ConfigRecord {
+                            resource: ConfigResource::group(resource.as_str()),
                             key: key.clone(),
                             value: Some(value),
                         }));
@@ -190,15 +184,15 @@ fn translate_configs(
                     }
                     Err(_) => format!("group {resource}"),
                 },
-                BROKER_RESOURCE if resource.is_empty() => {
+                Some(ConfigResourceType::Broker) if resource.is_empty() => {
                     if (key.as_str(), value.as_str()) == SET_BY_KAFKA {
                         continue;
                     }
                     "all brokers".to_owned()
                 }
-                BROKER_RESOURCE => format!("broker {resource}"),
-                CLIENT_METRICS_RESOURCE => format!("client metrics {resource}"),
-                other => format!("{resource} (resource type {other})"),
+                Some(ConfigResourceType::Broker) => format!("broker {resource}"),
+                Some(ConfigResourceType::ClientMetrics) => format!("client metrics {resource}"),
+                None => format!("{resource} (resource type {resource_type})"),
             };
             return refuse(format!(
                 "{key} is set for {what} in its metadata, but only the configuration of topics and \

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::quotas::{QuotaEntity, QuotaKind, QuotaLimit};
 use super::token::DelegationToken;
-use crate::metadata::AnyRecord;
+use crate::metadata::MetadataRecord;
 
 /// Replaying a record twice has the effect of replaying it once. `Debug` and `Display` show no
 /// keys.
@@ -75,15 +75,15 @@ impl fmt::Display for SecurityRecord {
 /// A record travels to the active controller as its bytes, in base64.
 impl Serialize for SecurityRecord {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        out.serialize_str(&STANDARD.encode(AnyRecord::Security(self.clone()).encode()))
+        out.serialize_str(&STANDARD.encode(MetadataRecord::Security(self.clone()).encode()))
     }
 }
 
 impl<'de> Deserialize<'de> for SecurityRecord {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<SecurityRecord, D::Error> {
         let bytes = STANDARD.decode(String::deserialize(input)?);
-        match AnyRecord::decode(&bytes.map_err(D::Error::custom)?) {
-            Ok(AnyRecord::Security(record)) => Ok(record),
+        match MetadataRecord::decode(&bytes.map_err(D::Error::custom)?) {
+            Ok(MetadataRecord::Security(record)) => Ok(record),
             Ok(_) => Err(D::Error::custom("expected a security record")),
             Err(error) => Err(D::Error::custom(error)),
         }

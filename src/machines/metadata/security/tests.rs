@@ -2,7 +2,7 @@ use ringlog_settings::security::acl::{Acl, AclOperation, PatternType, Permission
 use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
 
 use super::*;
-use crate::metadata::{AnyRecord, MetadataDelta, MetadataImage, may_hold_scram_keys};
+use crate::metadata::{MetadataDelta, MetadataImage, MetadataRecord, may_hold_scram_keys};
 
 fn quota(user: &EntityName, client_id: &EntityName, limit: Option<f64>) -> SecurityRecord {
     SecurityRecord::Quota {
@@ -84,9 +84,9 @@ fn records_have_fixed_bytes_and_survive_json() {
     for (index, (record, bytes)) in samples().into_iter().enumerate() {
         let json = serde_json::to_string(&record).unwrap();
         assert_eq!(serde_json::from_str(&json).ok(), Some(record.clone()));
-        let record = AnyRecord::Security(record);
+        let record = MetadataRecord::Security(record);
         assert_eq!(record.encode(), bytes);
-        assert_eq!(AnyRecord::decode(bytes), Ok(record));
+        assert_eq!(MetadataRecord::decode(bytes), Ok(record));
         assert_eq!(may_hold_scram_keys(bytes), index == 2);
     }
 }
@@ -95,31 +95,31 @@ fn records_have_fixed_bytes_and_survive_json() {
 fn corrupt_records_are_rejected_or_decode_to_their_own_bytes() {
     for (_, bytes) in samples() {
         for at in 0..bytes.len() {
-            assert!(AnyRecord::decode(&bytes[..at]).is_err());
+            assert!(MetadataRecord::decode(&bytes[..at]).is_err());
             for byte in 0..0x80 {
                 let changed = [&bytes[..at], &[byte], &bytes[at + 1..]].concat();
-                if let Ok(record @ AnyRecord::Security(_)) = AnyRecord::decode(&changed) {
-                    assert_eq!(AnyRecord::decode(&record.encode()), Ok(record));
+                if let Ok(record @ MetadataRecord::Security(_)) = MetadataRecord::decode(&changed) {
+                    assert_eq!(MetadataRecord::decode(&record.encode()), Ok(record));
                 }
             }
         }
     }
 }
 
-fn replay(image: &mut MetadataImage, records: impl IntoIterator<Item = AnyRecord>) {
+fn replay(image: &mut MetadataImage, records: impl IntoIterator<Item = MetadataRecord>) {
     for record in records {
-        let applied = image.apply_any(&record, &mut MetadataDelta::default());
+        let applied = image.apply(&record, &mut MetadataDelta::default());
         applied.unwrap();
     }
 }
 
 #[test]
 fn a_snapshot_replays_into_its_image_and_removals_leave_nothing() {
-    let records = samples().map(|(record, _)| AnyRecord::Security(record));
+    let records = samples().map(|(record, _)| MetadataRecord::Security(record));
     let (mut image, mut restored) = (MetadataImage::default(), MetadataImage::default());
     replay(&mut image, records.iter().step_by(2).cloned());
-    assert_eq!(image.full_snapshot().len(), 4);
-    replay(&mut restored, image.full_snapshot());
+    assert_eq!(image.snapshot().len(), 4);
+    replay(&mut restored, image.snapshot());
     assert_eq!(restored, image);
     let earlier = image.clone();
     replay(&mut image, records.iter().skip(1).step_by(2).cloned());

@@ -252,9 +252,7 @@ pub fn validate(broker: &Settings, wanted: &Overrides) -> Result<Overrides, Stri
     Ok(overrides)
 }
 
-/// Describes every key, with the broker key that it overrides among its synonyms. The public
-/// [`ConfigSource`] has no variant for groups, so the group's own values have the source
-/// [`ConfigSource::Topic`], which the caller translates.
+/// Describes every key, with the broker key that it overrides among its synonyms.
 pub fn describe(broker: &Settings, overrides: &Overrides) -> Vec<Described> {
     const BROKER_TAGS: &str = "group.streams.rack.aware.assignment.tags";
     let numbers = number_keys().map(|row| {
@@ -273,7 +271,7 @@ pub fn describe(broker: &Settings, overrides: &Overrides) -> Vec<Described> {
             })
         };
         if let Some(own) = overrides.get(key.name) {
-            add(key.name, Some(own.clone()), ConfigSource::Topic);
+            add(key.name, Some(own.clone()), ConfigSource::Group);
         }
         if let Some((name, value)) = inherited {
             add(name, Some(value), ConfigSource::Default);

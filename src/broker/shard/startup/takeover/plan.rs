@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use ringlog_base::types::{Offset, TopicPartition};
+use ringlog_base::types::{Offset, Release, TopicPartition};
 use ringlog_control::controller::bootstrap_records;
 use ringlog_formats::log_state::{MetaProperties, RecoveryCheckpoint, decode_offsets};
 use ringlog_machines::metadata::kraft::{KraftError, KraftImage, translate};
-use ringlog_machines::metadata::{AnyRecord, ConfigResource, MetadataImage, MetadataRecord};
+use ringlog_machines::metadata::{ConfigResource, MetadataImage, MetadataRecord};
 use ringlog_runtime::io::{DirEntry, Disk, IoClass, OpenOptions, Reactor};
 use ringlog_settings::config::{BrokerConfig, TopicConfig, is_tiered};
 use ringlog_storage::log::{KafkasLog, examine, extension, is_foreign_entry, parse_segment_name};
@@ -44,7 +44,7 @@ const GROUP_SIZE_MAX: usize = 1000;
 /// The changes that an import makes.
 pub(super) struct Plan {
     /// The records of Ringlog's metadata log, grouped by batch.
-    pub(super) groups: Vec<Vec<AnyRecord>>,
+    pub(super) groups: Vec<Vec<MetadataRecord>>,
     /// The partitions' directories, and the checkpoints that they get.
     pub(super) logs: Vec<(PathBuf, RecoveryCheckpoint)>,
     pub(super) topic_count: usize,
@@ -84,8 +84,8 @@ pub(super) async fn make(
     }
     check_directories(&entries, &image)?;
     let logs = examine_logs(reactor, path, &entries, &image).await?;
-    let mut records = AnyRecord::from_base(bootstrap_records());
-    records.extend(image.full_snapshot());
+    let mut records = bootstrap_records(Release::CURRENT);
+    records.extend(image.snapshot());
     Ok(Plan {
         groups: grouped(records),
         logs,
@@ -363,13 +363,13 @@ async fn replay(
 }
 
 /// Groups records into batches for Ringlog's log. A topic and its partitions share a batch.
-fn grouped(records: Vec<AnyRecord>) -> Vec<Vec<AnyRecord>> {
-    let mut groups: Vec<Vec<AnyRecord>> = Vec::new();
+fn grouped(records: Vec<MetadataRecord>) -> Vec<Vec<MetadataRecord>> {
+    let mut groups: Vec<Vec<MetadataRecord>> = Vec::new();
     for record in records {
         match groups.last_mut() {
             Some(group)
                 if group.len() < GROUP_SIZE_MAX
-                    || matches!(record.as_base(), Some(MetadataRecord::Partition(_))) =>
+                    || matches!(record, MetadataRecord::Partition(_)) =>
             {
                 group.push(record);
             }

@@ -504,7 +504,7 @@ fn nothing_is_stored_before_the_upgrade_is_finalized() {
         name: ringlog_base::protocol::RINGLOG_VERSION.into(),
         level: 0,
     };
-    let entry = encode_entry(&[AnyRecord::Base(MetadataRecord::Feature(feature))]);
+    let entry = encode_entry(&[MetadataRecord::Feature(feature)]);
     it.cluster.controller.replay_entry(&entry).unwrap();
     assert_eq!(
         rejection_code(it.withdraw(1, Withdrawal::Drain, false)),

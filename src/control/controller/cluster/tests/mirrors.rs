@@ -327,7 +327,9 @@ fn a_stored_pattern_with_a_comma_survives_changes_and_splits() {
         cluster.mirror("m", definition("a", spec.clone(), &[])),
         INVALID
     );
-    let entry = encode_entry(&[AnyRecord::Mirror(MirrorRecord::Mirror(Arc::new(stored)))]);
+    let entry = encode_entry(&[MetadataRecord::Mirror(MirrorRecord::Mirror(Arc::new(
+        stored,
+    )))]);
     cluster.controller.replay_entry(&entry).unwrap();
 
     spec.rate_limit = Some(1000);

@@ -64,8 +64,8 @@ impl Cluster {
     /// Replays records without deciding on them.
     fn fill(&mut self, count: usize, record: impl Fn(&str) -> SecurityRecord) {
         for number in 0..count {
-            let record = AnyRecord::Security(record(&number.to_string()));
-            let replayed = (self.controller).replay_any(&record, &mut MetadataDelta::default());
+            let record = MetadataRecord::Security(record(&number.to_string()));
+            let replayed = (self.controller).replay(&record, &mut MetadataDelta::default());
             replayed.unwrap();
         }
     }

@@ -1,6 +1,7 @@
 //! Entries, snapshots, the feature level, the JSON format, and the conversion of a single node.
 
 use bytes::Bytes;
+use ringlog_base::types::Release;
 
 use super::*;
 
@@ -12,9 +13,9 @@ fn single_node() -> (Cluster, TopicIdPartition, TopicId) {
             broker_epoch,
             ..node.registration(1).broker
         };
-        let mut records = bootstrap_records();
+        let mut records = bootstrap_records(Release::CURRENT);
         records.push(MetadataRecord::RegisterBroker(broker));
-        let entry = encode_entry(&AnyRecord::from_base(records));
+        let entry = encode_entry(&records);
         node.controller.replay_entry(&entry).expect("replays");
     };
     register(&mut node, 100);
@@ -91,7 +92,8 @@ fn a_snapshot_keeps_the_epoch_of_a_deleted_topic() {
 #[test]
 fn only_the_latest_deleted_topics_are_kept() {
     let id = |number: u128| TopicId(number.to_be_bytes());
-    let records = (0..=100_000).map(|n| AnyRecord::Cluster(ClusterRecord::DeletedTopic(id(n))));
+    let records =
+        (0..=100_000).map(|n| MetadataRecord::Cluster(ClusterRecord::DeletedTopic(id(n))));
     let mut controller = Controller::new(config(&[]));
     controller
         .restore(&encode_entry(&records.collect::<Vec<_>>()))
@@ -103,13 +105,13 @@ fn only_the_latest_deleted_topics_are_kept() {
 #[test]
 fn cluster_records_need_a_known_feature_level() {
     let replay = |record| Controller::new(config(&[])).replay_entry(&encode_entry(&[record]));
-    let error = replay(AnyRecord::Cluster(ClusterRecord::Unregister(1))).unwrap_err();
+    let error = replay(MetadataRecord::Cluster(ClusterRecord::Unregister(1))).unwrap_err();
     assert!(error.contains("precedes the feature"), "{error}");
     let feature = MetadataRecord::Feature(FeatureRecord {
         name: CLUSTER_FEATURE.into(),
         level: 2,
     });
-    let error = replay(AnyRecord::Base(feature)).unwrap_err();
+    let error = replay(feature).unwrap_err();
     assert!(
         error.contains("version 2") && error.ends_with("upgrade this node"),
         "{error}"
@@ -140,7 +142,7 @@ fn a_corrupt_snapshot_never_panics_and_a_truncated_one_changes_nothing() {
 
 #[test]
 fn the_formats_between_nodes_are_stable() {
-    let record = AnyRecord::Cluster(ClusterRecord::BrokerState {
+    let record = MetadataRecord::Cluster(ClusterRecord::BrokerState {
         node_id: 3,
         broker_epoch: 7,
         state: BrokerState::ShuttingDown,
