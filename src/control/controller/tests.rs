@@ -668,10 +668,9 @@ fn a_new_cluster_has_kafkas_features() {
 const SPACES: [(u8, u64); 3] = [(1, 300 << 30), (2, 300 << 30), (3, 100 << 30)];
 
 fn with_directories(spaces: &[(u8, u64)]) -> Driven {
-    let mut driven = Driven::with(BrokerConfig {
-        node_id: 7,
-        ..BrokerConfig::default()
-    });
+    let mut config = BrokerConfig::default();
+    config.node_id = 7;
+    let mut driven = Driven::with(config);
     let space = |&(id, free_bytes)| DirectorySpace {
         directory_id: DirectoryId([id; 16]),
         free_bytes,

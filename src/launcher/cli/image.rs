@@ -36,8 +36,7 @@ pub(super) fn reason_to_keep_volume(
     config: &BrokerConfig,
 ) -> Result<Option<String>> {
     let source = |key| config.settings.get(key).map(|it| &it.source);
-    let Some(Source::Broker(place @ (Place::Override | Place::File { line: 0, .. }))) =
-        source("log.dir")
+    let Some(Source::Broker(place @ (Place::Override | Place::Environment(_)))) = source("log.dir")
     else {
         return Ok(None);
     };

@@ -26,10 +26,10 @@ use super::cluster::ClusterConfig;
 use super::cluster::host_share::HostShare;
 use super::coordinators::assignors;
 use super::error::ConfigErrors;
-use super::released::TopicConfig;
 use super::settings::{Settings, Source};
 use super::sources::inputs::Inputs;
 use super::sources::loader;
+use super::topic::TopicConfig;
 use super::{ScramUser, cluster, security, tiering};
 
 /// `metrics.listener`.
@@ -43,6 +43,7 @@ pub struct MetricsListener {
 
 /// The broker's settings. They are plain data, built once at startup and copied to each shard.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct BrokerConfig {
     pub node_id: NodeId,
     /// If set, `meta.properties` must have this cluster ID.

@@ -18,7 +18,7 @@ use super::security::listener_stores::{STORE_KEYS, StoreKey};
 use super::settings::{Setting, Settings, Source, default_of};
 use super::table;
 use super::tiering::{DISABLE_COUNT, RESTORED_FROM};
-use super::topic::TopicSettings;
+use super::topic::TopicConfig;
 use super::value::Value;
 
 /// Where a value came from; the numbers are those of Kafka's `DescribeConfigsResponse`.
@@ -132,7 +132,7 @@ pub struct TopicDescription {
 
 impl TopicDescription {
     /// Describes a topic's keys, sorted by name. Invalid overrides are ignored, as the topic
-    /// ignores them ([`TopicConfig::resolve_stored`](super::TopicConfig::resolve_stored)).
+    /// ignores them ([`TopicConfig::resolve_stored`]).
     pub fn with(&self, overrides: &Overrides) -> Vec<Described> {
         let mut described = self.defaults.clone();
         // No topic key of Kafka's is ever null, so clients may not expect that.
@@ -142,7 +142,7 @@ impl TopicDescription {
         if overrides.is_empty() {
             return described;
         }
-        let (_, left_out) = TopicSettings::resolve_stored(&self.broker, overrides);
+        let (_, left_out) = TopicConfig::resolve_stored(&self.broker, overrides);
         for one in &mut described {
             let key = one.key;
             let text = overrides.get(key.name);
@@ -162,7 +162,7 @@ impl TopicDescription {
 impl DynamicBrokerConfig {
     /// Describes the current topic defaults.
     pub fn describe_topics(&self) -> TopicDescription {
-        let settings = TopicSettings::values(self.settings(), &Overrides::new());
+        let settings = TopicConfig::settings(self.settings(), &Overrides::new());
         let settings = settings.expect("a topic without overrides has no wrong ones");
         let described = settings.iter().map(|setting| {
             let synonyms = match setting.key.scope {

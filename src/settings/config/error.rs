@@ -4,10 +4,12 @@ use std::fmt;
 
 /// Where a setting was written.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Place {
-    /// A line of the properties file, from 1. Line 0 marks an environment variable, which `name`
-    /// then describes.
+    /// A line of the properties file, from 1.
     File { name: String, line: usize },
+    /// An environment variable, or a default of a container image. The text describes it.
+    Environment(String),
     /// `-o key=value` on the command line.
     Override,
     /// No single location: the error results from several settings or from a default.
@@ -17,19 +19,18 @@ pub enum Place {
 impl Place {
     /// Returns the location of the environment variable `name`.
     pub(super) fn variable(name: &str) -> Place {
-        let name = format!("environment variable {}", printable(name));
-        Place::File { name, line: 0 }
+        Place::Environment(format!("environment variable {}", printable(name)))
     }
 
     pub(super) fn is_variable(&self) -> bool {
-        matches!(self, Place::File { line: 0, .. })
+        matches!(self, Place::Environment(_))
     }
 }
 
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::File { name, line: 0 } => write!(f, "{name}"),
+            Place::Environment(text) => write!(f, "{text}"),
             Place::File { name, line } => write!(f, "{name}:{line}"),
             Place::Override => write!(f, "-o"),
             Place::Whole => write!(f, "configuration"),
@@ -39,6 +40,7 @@ impl fmt::Display for Place {
 
 /// One configuration error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ConfigError {
     #[error("{place}: {reason}")]
     Syntax { place: Place, reason: String },
@@ -85,6 +87,7 @@ impl From<ConfigError> for ConfigErrors {
 /// Why a topic's settings are rejected. It is the message of an `INVALID_CONFIG` (40) response, in
 /// Kafka's wording.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidTopicConfig {
     #[error("Unknown topic config name: {}", shortened(name))]
     UnknownName { name: String },

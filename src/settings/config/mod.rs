@@ -9,8 +9,7 @@
 //! - [`broker`], [`cluster`], [`coordinators`], [`security`] and [`topic`]: typed settings by area.
 //! - [`tiering`]: the object store, and the rules for tiered topics.
 //! - [`Settings`]: the file, the environment and the `-o` overrides, validated against the table.
-//! - [`BrokerConfig`] and `TopicSettings`: the typed values that the rest of the broker reads.
-//!   [`TopicConfig`] is the public subset of the latter.
+//! - [`BrokerConfig`] and [`TopicConfig`]: the typed values that the rest of the broker reads.
 //! - [`DynamicBrokerConfig`]: the current settings of a running broker, and their description for
 //!   clients ([`Described`]).
 //!
@@ -41,7 +40,6 @@ mod key;
 pub mod previous_release;
 pub mod properties;
 pub mod regex;
-mod released;
 mod security;
 mod settings;
 mod sources;
@@ -79,7 +77,6 @@ pub use describe::{ConfigSource, Described, DescribedSynonym, TopicDescription};
 pub use document::document;
 pub use error::{ConfigError, ConfigErrors, InvalidBrokerConfig, InvalidTopicConfig, Place};
 pub use key::{Key, Kind, Scope, Support, Synonym, Valid};
-pub use released::TopicConfig;
 pub use security::listener_stores::StoreKey;
 pub(crate) use security::logins::INTER_BROKER_MECHANISM;
 pub(crate) use security::{AuthorizerConfig, KERBEROS_RULES_KEY};
@@ -97,7 +94,7 @@ pub use tiering::{
     STORE_URL, StoreLocation, StoreSettings, TieringConfig, check_tiering, disable_count,
     is_tiered,
 };
-pub use topic::TopicSettings;
+pub use topic::TopicConfig;
 pub use topic::compaction::{CleanerConfig, CompactionConfig};
 pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType};
 pub use value::{Secret, VALUE_SIZE_MAX, Value};

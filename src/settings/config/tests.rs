@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::key::{Key, Kind, Scope, Support, Valid};
 use super::value::Value;
 use super::{AckClass, StoredCompression, TimestampType};
-use super::{BrokerConfig, Settings, TopicConfig, TopicSettings, kafka_names, properties, table};
+use super::{BrokerConfig, Settings, TopicConfig, kafka_names, properties, table};
 
 fn load(text: &str) -> Result<BrokerConfig, String> {
     BrokerConfig::load(Some(("server.properties", text)), &[]).map_err(|e| e.to_string())
@@ -163,12 +163,11 @@ const CLEANER_KEYS: &[&str] = &[
 fn every_key_that_is_honoured_reaches_a_field() {
     let shown = |config: &BrokerConfig| {
         let mut config = config.clone();
-        let topic = TopicSettings::defaults(&config.settings);
         config.settings = Settings::defaults();
-        format!("{config:?} {topic:?}")
+        format!("{config:?}")
     };
     let default = BrokerConfig::default();
-    let default_topic = TopicSettings::defaults(&default.settings);
+    let default_topic = TopicConfig::defaults(&default.settings);
     for key in table::keys() {
         let honoured = key.support == Support::Full && !CHECKED_ELSEWHERE.contains(&key.name);
         // The coordinators and the controller read these keys from the settings.
@@ -189,7 +188,7 @@ fn every_key_that_is_honoured_reaches_a_field() {
             assert_ne!(shown(&changed), shown(&default), "{}={value}", key.name);
         } else {
             let one = overrides(&[(key.name, &value)]);
-            let changed = TopicSettings::resolve(&default.settings, &one).unwrap();
+            let changed = TopicConfig::resolve(&default.settings, &one).unwrap();
             assert_ne!(changed, default_topic, "{}={value}", key.name);
         }
     }

@@ -58,16 +58,18 @@ pub struct CleanupPolicy {
 /// The controller keeps no copy. It reads `unclean.leader.election.enable` and
 /// `min.insync.replicas` from the metadata image for each partition that it changes.
 #[derive(Clone, PartialEq, Debug)]
-pub struct TopicSettings {
+#[non_exhaustive]
+pub struct TopicConfig {
     pub cleanup_policy: CleanupPolicy,
     /// Applies only if `cleanup_policy` includes compaction.
+    #[doc(hidden)]
     pub compaction: CompactionConfig,
     pub compression: StoredCompression,
     /// 1 to 9; `None` is gzip's own default.
     pub compression_gzip_level: Option<i32>,
     pub compression_zstd_level: i32,
     pub file_delete_delay: Duration,
-    /// `flush.before.ack`; see [`TopicSettings::ack_class`].
+    /// `flush.before.ack`; see [`TopicConfig::ack_class`].
     pub flush_before_ack: bool,
     /// Records between two flushes of a kill-safe log; `u64::MAX >> 1` is never.
     pub flush_messages: u64,
@@ -92,14 +94,18 @@ pub struct TopicSettings {
     pub segment_index_bytes: u32,
     /// Age at which a segment is rolled, in the time of its records.
     pub segment_ms: i64,
+    #[doc(hidden)]
     pub throttled_replicas: ThrottledReplicas,
+    #[doc(hidden)]
     pub tiering: TieringConfig,
     /// Set by the shards, from the metadata.
+    #[doc(hidden)]
     pub is_reserved: bool,
 }
 
-impl TopicSettings {
+impl TopicConfig {
     /// Returns whether older records may lie below the local log.
+    #[doc(hidden)]
     pub fn has_history(&self) -> bool {
         self.tiering.is_enabled
     }
@@ -110,10 +116,10 @@ impl TopicSettings {
     pub fn resolve(
         broker: &Settings,
         overrides: &BTreeMap<String, String>,
-    ) -> Result<TopicSettings, InvalidTopicConfig> {
-        let settings = TopicSettings::values(broker, overrides)?;
+    ) -> Result<TopicConfig, InvalidTopicConfig> {
+        let settings = TopicConfig::settings(broker, overrides)?;
         check_lags(&settings)?;
-        let config = TopicSettings::from_settings(&settings);
+        let config = TopicConfig::from_settings(&settings);
         let unflushed_max = broker.number("log.unflushed.bytes.max");
         let max_message_bytes = settings.number("max.message.bytes");
         if broker.is_set("log.unflushed.bytes.max") && max_message_bytes > unflushed_max {
@@ -135,11 +141,11 @@ impl TopicSettings {
     pub fn resolve_stored(
         broker: &Settings,
         overrides: &BTreeMap<String, String>,
-    ) -> (TopicSettings, BTreeMap<String, InvalidTopicConfig>) {
+    ) -> (TopicConfig, BTreeMap<String, InvalidTopicConfig>) {
         let mut counting = overrides.clone();
         let mut left_out = BTreeMap::new();
         loop {
-            let error = match TopicSettings::resolve(broker, &counting) {
+            let error = match TopicConfig::resolve(broker, &counting) {
                 Ok(config) => return (config, left_out),
                 Err(error) => error,
             };
@@ -153,12 +159,12 @@ impl TopicSettings {
     }
 
     /// Returns the settings of a topic without overrides.
-    pub fn defaults(broker: &Settings) -> TopicSettings {
-        TopicSettings::resolve_stored(broker, &BTreeMap::new()).0
+    pub fn defaults(broker: &Settings) -> TopicConfig {
+        TopicConfig::resolve_stored(broker, &BTreeMap::new()).0
     }
 
-    /// Every topic key with its value and where that came from.
-    pub(super) fn values(
+    /// Returns every topic key with its value and its source.
+    pub fn settings(
         broker: &Settings,
         overrides: &BTreeMap<String, String>,
     ) -> Result<Settings, InvalidTopicConfig> {
@@ -179,10 +185,10 @@ impl TopicSettings {
         Ok(Settings::of(settings.into_iter()))
     }
 
-    fn from_settings(settings: &Settings) -> TopicSettings {
+    fn from_settings(settings: &Settings) -> TopicConfig {
         let policy = settings.list("cleanup.policy");
         let tiering = TieringConfig::of(settings);
-        TopicSettings {
+        TopicConfig {
             cleanup_policy: CleanupPolicy {
                 // The broker's default policy may change after a topic became tiered.
                 compact: !tiering.is_enabled && policy.iter().any(|word| word == "compact"),
@@ -234,15 +240,10 @@ impl TopicSettings {
         }
     }
 
+    /// Returns when a record may be acknowledged. `flush.messages=1` has the same effect as
+    /// `flush.before.ack`.
     pub fn ack_class(&self) -> AckClass {
-        AckClass::of(self.flush_before_ack, self.flush_messages)
-    }
-}
-
-impl AckClass {
-    /// `flush.messages=1` has the same effect as `flush.before.ack`.
-    pub(super) fn of(flush_before_ack: bool, flush_messages: u64) -> AckClass {
-        if flush_before_ack || flush_messages == 1 {
+        if self.flush_before_ack || self.flush_messages == 1 {
             AckClass::PowerSafe
         } else {
             AckClass::KillSafe

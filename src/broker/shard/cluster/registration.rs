@@ -9,7 +9,7 @@ use ringlog_control::controller::{ClusterReply, ClusterRequest, Registration, Re
 use ringlog_machines::metadata::{
     ConfigResource, Endpoint, MetadataDelta, MetadataImage, RegisterBroker,
 };
-use ringlog_settings::config::{AckClass, DynamicBrokerConfig, Overrides, TopicSettings};
+use ringlog_settings::config::{AckClass, DynamicBrokerConfig, Overrides, TopicConfig};
 use ringlog_storage::log::{LogDirectory, LogError};
 
 use super::forward::{NodeReply, NodeRequest};
@@ -181,7 +181,7 @@ fn registration(
     let incarnation =
         (u128::from(core.reactor().random()) << 64) | u128::from(core.reactor().random());
     let previous = image.broker_directories(node_id).first();
-    let defaults = TopicSettings::defaults(&core.config().settings);
+    let defaults = TopicConfig::defaults(&core.config().settings);
     let mut unused = survey.missing(image, node_id);
     unused.retain(|it| core.created_replicas().was_unused(*it));
     Ok(Registration {
@@ -225,7 +225,7 @@ fn faults(
     let kill_safe = image.topics().filter(|topic| {
         let overrides = image.config(&ConfigResource::topic(Arc::clone(&topic.name)));
         let overrides = overrides.map_or(&none, |it| &**it);
-        let config = TopicSettings::resolve_stored(dynamic.settings(), overrides).0;
+        let config = TopicConfig::resolve_stored(dynamic.settings(), overrides).0;
         config.ack_class() == AckClass::KillSafe
     });
     let kill_safe: BTreeSet<_> = kill_safe.map(|topic| topic.topic_id).collect();

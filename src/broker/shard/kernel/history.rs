@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
 use ringlog_formats::log_state::{AbortedTransaction, LeaderEpochCache, LogState, ProducerState};
 use ringlog_runtime::io::Boxed;
-use ringlog_settings::config::TopicSettings;
+use ringlog_settings::config::TopicConfig;
 use ringlog_storage::log::{ReadRequest, TimestampOffset};
 
 use super::core::Core;
@@ -20,7 +20,7 @@ use super::seams::Outcome;
 /// without a history.
 pub(in crate::shard) trait History: Any + Send {
     /// Applies the topic's settings. `replica.state.has_history` still has its earlier value.
-    fn configure(&self, core: &Core, replica: &Replica, settings: &TopicSettings);
+    fn configure(&self, core: &Core, replica: &Replica, settings: &TopicConfig);
 
     /// Returns the partition's first offset, if this replica knows it.
     fn start(&self, replica: &Replica) -> Option<Offset>;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp};
 use ringlog_formats::log_state::{LeaderEpochCache, ProducerState};
 use ringlog_runtime::io::Boxed;
-use ringlog_settings::config::TopicSettings;
+use ringlog_settings::config::TopicConfig;
 use ringlog_storage::log::{ReadRequest, TimestampOffset};
 use ringlog_storage::remote::Limits;
 
@@ -22,7 +22,7 @@ use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::seams::Outcome;
 
 impl History for Tier {
-    fn configure(&self, core: &Core, replica: &Replica, settings: &TopicSettings) {
+    fn configure(&self, core: &Core, replica: &Replica, settings: &TopicConfig) {
         let (tier, config) = (self, &settings.tiering);
         let is_switched = replica.has_history() != config.is_enabled
             || tier

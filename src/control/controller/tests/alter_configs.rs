@@ -249,10 +249,9 @@ fn resources_that_there_are_not() {
             "Unknown resource type 8",
         ),
     ];
-    let mut seven = Driven::with(BrokerConfig {
-        node_id: 7,
-        ..BrokerConfig::default()
-    });
+    let mut config = BrokerConfig::default();
+    config.node_id = 7;
+    let mut seven = Driven::with(config);
     seven.created("t");
     for (resource_type, name, code, message) in cases {
         let answer = seven.operate((resource_type, name), ("retention.ms", SET, Some("1")));

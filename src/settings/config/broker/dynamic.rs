@@ -10,11 +10,11 @@ use super::BrokerConfig;
 use super::{connection_rate, ineffective, together};
 use crate::config::error::{InvalidBrokerConfig, InvalidTopicConfig};
 use crate::config::key::{Key, Support};
-use crate::config::released::TopicConfig;
 use crate::config::security::listener_stores::StoreKey;
 use crate::config::security::per_listener::ListenerKey;
 use crate::config::settings::{Setting, Settings, Source, default_of};
 use crate::config::sources::unknown;
+use crate::config::topic::TopicConfig;
 use crate::config::value::Value;
 use crate::config::{kafka_names, table, tiering};
 

@@ -226,7 +226,7 @@ fn throttles_and_unclean_election_follow_the_overrides() {
         ("unclean.leader.election.enable", "FALSE"),
     ]);
     let throttled = |overrides: &BTreeMap<String, String>, partition, node_id| {
-        let topic = TopicSettings::resolve(&Settings::defaults(), overrides).unwrap();
+        let topic = TopicConfig::resolve(&Settings::defaults(), overrides).unwrap();
         topic.throttled_replicas.get(partition, node_id)
     };
     assert!(throttled(&topic, 2, 3).as_leader && !throttled(&topic, 2, 1).as_leader);

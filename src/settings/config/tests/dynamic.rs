@@ -136,7 +136,7 @@ const READ_EACH_TIME: &[&str] = &[
 #[test]
 fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
     let config = started(&[]);
-    let default_topic = TopicSettings::defaults(config.settings());
+    let default_topic = TopicConfig::defaults(config.settings());
     for key in table::keys().filter(|key| key.scope == Scope::Broker && key.dynamic) {
         let text = another_value(key);
         let (changed, left_out) = changed(&config, &[], &[(key.name, &text)]);
@@ -169,7 +169,7 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
         );
         let shows_alone = of_topics && !CHECKED_ELSEWHERE.contains(&key.name);
         let is_honoured = key.support == Support::Full && shows_alone;
-        let differs = TopicSettings::defaults(changed.settings()) != default_topic;
+        let differs = TopicConfig::defaults(changed.settings()) != default_topic;
         assert!(differs || !is_honoured, "{}={text}", key.name);
     }
 }

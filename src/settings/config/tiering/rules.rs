@@ -1,12 +1,12 @@
 //! The rules between the settings of a tiered topic, with the order and the messages of Kafka's
 //! `LogConfig.validate`.
 //!
-//! **Invariant:** `TopicSettings::resolve` applies none of these rules. `resolve_stored` ignores a
+//! **Invariant:** `TopicConfig::resolve` applies none of these rules. `resolve_stored` ignores a
 //! setting that is no longer valid, and a topic that lost `remote.storage.enable` in this way would
 //! hide its remote data and delete local segments that were never uploaded.
 
 use super::super::settings::Settings;
-use super::super::topic::TopicSettings;
+use super::super::topic::TopicConfig;
 use super::store::has_store;
 use super::topic::{
     BY_SIZE, BY_TIME, COPY_DISABLE, DELETE_ON_DISABLE, Limits, REMOTE_STORAGE_ENABLE, SAME_AS_TOTAL,
@@ -31,7 +31,7 @@ pub fn check_tiering(
     overrides: &Overrides,
     was_tiered: bool,
 ) -> Result<(), String> {
-    let topic = TopicSettings::values(broker, overrides).map_err(|error| error.to_string())?;
+    let topic = TopicConfig::settings(broker, overrides).map_err(|error| error.to_string())?;
     if !topic.boolean(REMOTE_STORAGE_ENABLE) {
         if was_tiered && !topic.boolean(DELETE_ON_DISABLE) {
             return Err(DISABLED_WITHOUT_DELETING.to_owned());
@@ -103,7 +103,7 @@ pub(in crate::config) fn local_retention_mistake(broker: &Settings) -> Option<Mi
     if !has_store(broker) {
         return None;
     }
-    let defaults = TopicSettings::values(broker, &Overrides::new()).ok()?;
+    let defaults = TopicConfig::settings(broker, &Overrides::new()).ok()?;
     let pairs = [
         (BY_SIZE, "log.local.retention.bytes", "log.retention.bytes"),
         (

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::store::has_store;
 use super::*;
-use crate::config::{BrokerConfig, BrokerLevel, DynamicBrokerConfig, Overrides, TopicSettings};
+use crate::config::{BrokerConfig, BrokerLevel, DynamicBrokerConfig, Overrides, TopicConfig};
 
 const ENABLE: &str = "remote.log.storage.system.enable=true";
 const URL: &str = "remote.log.storage.url=s3://bucket/a/b/";
@@ -28,9 +28,9 @@ fn overrides(text: &str) -> Overrides {
     pairs.map(|(k, v)| (k.to_owned(), v.to_owned())).collect()
 }
 
-fn topic(broker: &[&str], text: &str) -> TopicSettings {
+fn topic(broker: &[&str], text: &str) -> TopicConfig {
     let (topic, ignored) =
-        TopicSettings::resolve_stored(&load(broker).unwrap().settings, &overrides(text));
+        TopicConfig::resolve_stored(&load(broker).unwrap().settings, &overrides(text));
     assert!(ignored.is_empty(), "{ignored:?}");
     topic
 }

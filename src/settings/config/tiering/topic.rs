@@ -46,7 +46,7 @@ pub fn disable_count(overrides: &Overrides) -> u64 {
     count.unwrap_or(0)
 }
 
-/// Part of `TopicSettings`. The limits apply only if `is_enabled` is set.
+/// Part of `TopicConfig`. The limits apply only if `is_enabled` is set.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TieringConfig {
     pub is_enabled: bool,

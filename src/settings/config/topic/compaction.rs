@@ -65,7 +65,7 @@ fn double(settings: &Settings, name: &str) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::TopicSettings;
+    use crate::config::TopicConfig;
 
     fn broker(options: &[&str]) -> Settings {
         let options: Vec<_> = options.iter().map(|&option| option.to_owned()).collect();
@@ -107,7 +107,7 @@ mod tests {
         ]);
         let resolve = |pairs: &[(&str, &str)]| {
             let pairs = pairs.iter().map(|&(name, text)| (name.into(), text.into()));
-            let topic = TopicSettings::resolve(&broker, &pairs.collect()).unwrap();
+            let topic = TopicConfig::resolve(&broker, &pairs.collect()).unwrap();
             let config = topic.compaction;
             let lags = config.min_lag_ms..config.max_lag_ms;
             (config.delete_retention_ms, config.min_dirty_ratio, lags)

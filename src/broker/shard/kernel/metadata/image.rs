@@ -15,7 +15,7 @@ use ringlog_machines::metadata::{
     ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, TopicImage, is_internal_topic,
 };
 use ringlog_runtime::io::Task;
-use ringlog_settings::config::{AckClass, BrokerConfig, Overrides, TopicSettings};
+use ringlog_settings::config::{AckClass, BrokerConfig, Overrides, TopicConfig};
 use ringlog_storage::log::{LogConfig, LogError};
 
 use super::log_work::{self, Removal, briefly};
@@ -280,7 +280,7 @@ impl Core {
         self.cleaner.configure(dynamic.settings());
         self.features.tell(|it| it.configure(dynamic.settings()));
         self.replication.set_rates(dynamic.replication_rates());
-        let delay = TopicSettings::defaults(dynamic.settings()).file_delete_delay;
+        let delay = dynamic.topic_defaults().file_delete_delay;
         for (_, directory) in self.opened_directories() {
             directory.set_delete_delay(delay);
         }
@@ -300,8 +300,7 @@ impl Core {
         for topic in topics.iter().filter_map(|topic_id| image.topic(*topic_id)) {
             let resource = ConfigResource::topic(Arc::clone(&topic.name));
             let overrides = image.config(&resource).map_or(&none, |values| &**values);
-            let (mut config, left_out) =
-                TopicSettings::resolve_stored(dynamic.settings(), overrides);
+            let (mut config, left_out) = TopicConfig::resolve_stored(dynamic.settings(), overrides);
             if !image.has_default_min_isr() {
                 config.min_insync_replicas.get_or_insert(1);
             }
@@ -514,7 +513,7 @@ fn partitions(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> + us
     })
 }
 
-pub(super) fn log_config(broker: &BrokerConfig, topic: &TopicSettings) -> LogConfig {
+pub(super) fn log_config(broker: &BrokerConfig, topic: &TopicConfig) -> LogConfig {
     // A history moves the local start itself, and only past the records that it has.
     let deletes = topic.cleanup_policy.delete && !topic.has_history();
     LogConfig {

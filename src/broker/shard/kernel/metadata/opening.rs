@@ -12,7 +12,7 @@ use ringlog_formats::log_state::ProducerReset;
 use ringlog_machines::metadata::{MetadataImage, is_internal_topic};
 use ringlog_machines::partition::Event;
 use ringlog_runtime::io::{Notify, Permit, Semaphore, Task};
-use ringlog_settings::config::TopicSettings;
+use ringlog_settings::config::TopicConfig;
 use ringlog_storage::log::{
     CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OnProgress, OpenError,
     OpenLog, RecoveryReport,
@@ -277,7 +277,7 @@ impl Core {
 
     /// Applies and returns the topic's current settings. A change made while the log was opening
     /// has missed the partition.
-    fn latest_config(&self, log: &Log, opened_with: Arc<TopicSettings>) -> Arc<TopicSettings> {
+    fn latest_config(&self, log: &Log, opened_with: Arc<TopicConfig>) -> Arc<TopicConfig> {
         match self.topic_config(log.topic_id()) {
             Some(latest) if !Arc::ptr_eq(&latest, &opened_with) => {
                 log.set_config(log_config(&self.config, &latest));
@@ -292,7 +292,7 @@ impl Core {
         self: &Rc<Core>,
         partition: TopicIdPartition,
         name: TopicPartition,
-        config: &TopicSettings,
+        config: &TopicConfig,
     ) -> OpenLog {
         OpenLog {
             partition: name,
@@ -478,7 +478,7 @@ fn log_missing(partition: &TopicPartition, report: &RecoveryReport) {
 }
 
 /// Starts the new log of a restored topic where the partition ends in the store.
-async fn continue_restored(log: &Log, config: &TopicSettings) -> Result<(), LogError> {
+async fn continue_restored(log: &Log, config: &TopicConfig) -> Result<(), LogError> {
     let end = config.tiering.restored_end(log.partition().partition);
     let is_new = log.state().log_end_offset == 0;
     match end.filter(|_| is_new) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ringlog_base::types::{DirectoryId, LeaderEpoch, NodeId, TopicId, TopicIdPartition};
 use ringlog_machines::metadata::MetadataImage;
 use ringlog_runtime::io::Semaphore;
-use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig, TopicSettings};
+use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
 
 use super::opening::Opening;
 use super::producer_ids::ProducerIds;
@@ -23,7 +23,7 @@ pub(in crate::shard) struct MetadataState {
     /// The broker's settings, with the image's overrides.
     pub(super) dynamic: RefCell<Arc<DynamicBrokerConfig>>,
     /// The resolved settings of the topics in the image.
-    pub(super) topic_configs: RefCell<BTreeMap<TopicId, Arc<TopicSettings>>>,
+    pub(super) topic_configs: RefCell<BTreeMap<TopicId, Arc<TopicConfig>>>,
     /// Partitions that were not found at startup, and must not be created again.
     pub(super) missing: RefCell<Arc<BTreeSet<TopicIdPartition>>>,
     pub(super) opening: Opening,
@@ -83,7 +83,7 @@ impl Core {
         Arc::clone(&self.metadata.dynamic.borrow())
     }
 
-    pub(in crate::shard) fn topic_config(&self, topic_id: TopicId) -> Option<Arc<TopicSettings>> {
+    pub(in crate::shard) fn topic_config(&self, topic_id: TopicId) -> Option<Arc<TopicConfig>> {
         self.metadata.topic_configs.borrow().get(&topic_id).cloned()
     }
 
@@ -97,7 +97,7 @@ impl Core {
 pub struct TopicView {
     pub topic_id: TopicId,
     pub partition_count: i32,
-    pub config: Arc<TopicSettings>,
+    pub config: Arc<TopicConfig>,
 }
 
 impl TopicView {

@@ -2,7 +2,7 @@
 
 use ringlog_base::batch::{Codec, Compression, DECOMPRESSED_SIZE_MAX, ProduceLimits};
 use ringlog_base::types::Timestamp;
-use ringlog_settings::config::{StoredCompression, TopicSettings};
+use ringlog_settings::config::{StoredCompression, TopicConfig};
 
 use crate::shard::kernel::metadata::state::TopicView;
 
@@ -35,7 +35,7 @@ impl TopicView {
     }
 }
 
-fn compression(config: &TopicSettings) -> Option<Compression> {
+fn compression(config: &TopicConfig) -> Option<Compression> {
     let (codec, level) = match config.compression {
         StoredCompression::Producer => return None,
         StoredCompression::Uncompressed => (Codec::None, None),

@@ -16,7 +16,7 @@ use ringlog_machines::partition::{
     Acks, BatchSummary, Event, Isolation, Leader, LeaderEffect, LeaderPolicy, Progress, Ticket,
 };
 use ringlog_runtime::io::Notify;
-use ringlog_settings::config::{AckClass, TopicSettings};
+use ringlog_settings::config::{AckClass, TopicConfig};
 use ringlog_storage::log::{Log, LogError, LogProgress};
 
 use super::append::{Append, BatchRef, Completion, Origin};
@@ -117,7 +117,7 @@ impl Replica {
         core: &Core,
         partition: TopicIdPartition,
         log: Log,
-        config: &TopicSettings,
+        config: &TopicConfig,
     ) -> Replica {
         let progress = ends(&log.progress());
         let leader = Leader::new(core.config.node_id, policy(config), progress, &log.state());
@@ -162,7 +162,7 @@ impl Replica {
         }
     }
 
-    fn configure_seams(&self, core: &Core, config: &TopicSettings) {
+    fn configure_seams(&self, core: &Core, config: &TopicConfig) {
         self.set_reserved(core, config);
         self.history().configure(core, self, config);
         self.state.has_history.set(config.has_history());
@@ -176,7 +176,7 @@ impl Replica {
         partition: TopicIdPartition,
         log: Log,
         image: &PartitionImage,
-        config: &TopicSettings,
+        config: &TopicConfig,
     ) -> Rc<Replica> {
         let latest = log.state().epochs.latest_epoch();
         // A log that is reopened after a move continues in its epoch.
@@ -235,7 +235,7 @@ impl Replica {
         self.state.timer.get()
     }
 
-    pub(in crate::shard) fn set_config(&self, core: &Core, config: &TopicSettings) {
+    pub(in crate::shard) fn set_config(&self, core: &Core, config: &TopicConfig) {
         self.state.role.policy.set(policy(config));
         self.configure_seams(core, config);
         self.step(core, Event::PolicyChanged(policy(config)));
@@ -595,7 +595,7 @@ fn is_duplicate(effects: &[LeaderEffect]) -> bool {
     })
 }
 
-fn policy(config: &TopicSettings) -> LeaderPolicy {
+fn policy(config: &TopicConfig) -> LeaderPolicy {
     LeaderPolicy {
         ack_class: config.ack_class(),
         min_insync_replicas: config.min_insync_replicas,

@@ -13,7 +13,7 @@ use ringlog_machines::metadata::{MetadataImage, PartitionImage};
 use ringlog_machines::partition::{
     Assignment, Delay, Event, Follower, FollowerFetch, Leader, LeaderPolicy,
 };
-use ringlog_settings::config::{AckClass, Throttled, TopicSettings};
+use ringlog_settings::config::{AckClass, Throttled, TopicConfig};
 use ringlog_storage::log::Log;
 
 use super::replica::{Replica, ends};
@@ -99,7 +99,7 @@ impl Replica {
         core: &Core,
         partition: TopicIdPartition,
         log: Log,
-        config: &TopicSettings,
+        config: &TopicConfig,
     ) -> Rc<Replica> {
         let follower = Follower::new(log.checkpointed_high_watermark());
         log.set_high_watermark(follower.high_watermark());
@@ -217,7 +217,7 @@ impl Replica {
 
     /// Keeps the replica reserved until the shard has the leader epoch that ends this. The topic's
     /// settings change before that.
-    pub(super) fn set_reserved(&self, core: &Core, config: &TopicSettings) {
+    pub(super) fn set_reserved(&self, core: &Core, config: &TopicConfig) {
         let (writer, topic_id) = (core.seams.sole_writer, self.partition().topic_id);
         let is_reserved = writer.reserves(&core.image(), topic_id);
         self.state

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use ringlog_base::types::TopicIdPartition;
-use ringlog_settings::config::TopicSettings;
+use ringlog_settings::config::TopicConfig;
 
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
@@ -32,7 +32,7 @@ impl Core {
     }
 
     /// Applies a topic's `*.replication.throttled.replicas` to one of its replicas.
-    pub(in crate::shard) fn set_throttled(&self, replica: &Replica, config: &TopicSettings) {
+    pub(in crate::shard) fn set_throttled(&self, replica: &Replica, config: &TopicConfig) {
         let (partition, node_id) = (replica.partition().partition, self.config.node_id);
         let throttled = config.throttled_replicas.get(partition, node_id);
         replica.state.role.set_throttled(throttled);

@@ -7,10 +7,8 @@ use super::*;
 const MIB: u64 = 1 << 20;
 
 fn prepared(sim: &Simulation) -> Result<(), ShardError> {
-    let config = BrokerConfig {
-        log_dirs: vec![PathBuf::from("/data")],
-        ..BrokerConfig::default()
-    };
+    let mut config = BrokerConfig::default();
+    config.log_dirs = vec![PathBuf::from("/data")];
     sim.run(MachineId::FIRST, |reactor| async move {
         let prepared = prepare(&reactor, &config, &DirectoryLocks::default()).await;
         prepared.map(drop)

@@ -10,7 +10,7 @@ use ringlog_control::controller::RECORDS_PER_REQUEST_MAX;
 use ringlog_machines::metadata::{DEFAULT_FACTOR_KEY, MIN_ISR_KEY};
 use ringlog_settings::config::{
     DISABLE_COUNT, Lender, Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RestoreSource,
-    STORE_URL, Settings, StoreLocation, TopicSettings, VALUE_SIZE_MAX,
+    STORE_URL, Settings, StoreLocation, TopicConfig, VALUE_SIZE_MAX,
 };
 use ringlog_storage::remote::catalog::StoredTopic;
 use ringlog_storage::remote::{Limits, topic_directory};
@@ -144,7 +144,7 @@ impl Plan {
         let defaults = RETENTION_KEYS.iter();
         let defaults = defaults.filter_map(|&key| Some(format!("{key}={}", broker.get(key)?)));
         let broker = Settings::load(None, &Vec::from_iter(defaults))?;
-        let topic = TopicSettings::resolve(&broker, &self.topic.configs)?;
+        let topic = TopicConfig::resolve(&broker, &self.topic.configs)?;
         let limits = Limits {
             age: topic.retention,
             size: topic.retention_bytes,

@@ -60,10 +60,7 @@ pub(super) fn failure(place: &Place, reason: impl Into<String>) -> Box<ConfigErr
 
 /// Returns the location of a setting that Bitnami's image has without any variable.
 pub(super) fn bitnami_default() -> Place {
-    Place::File {
-        name: "default of Bitnami's image".to_owned(),
-        line: 0,
-    }
+    Place::Environment("default of Bitnami's image".to_owned())
 }
 
 pub(super) struct Derivation<'a> {
@@ -103,7 +100,7 @@ impl Derivation<'_> {
         if *place == bitnami_default() {
             return false;
         }
-        let is_in_file = matches!(earlier, Place::File { line: 1.., .. });
+        let is_in_file = matches!(earlier, Place::File { .. });
         if !is_in_file {
             let text = format!("{place} has no effect on `{name}`, which is set at {earlier}");
             self.settings.warn(text);
@@ -199,7 +196,7 @@ impl Derivation<'_> {
                 || (controllers.iter()).any(|it| it.eq_ignore_ascii_case(&wanted.name))
         });
         let is_chosen = match self.place_of(LISTENERS) {
-            Some(Place::File { line: 1.., .. }) => is_complete,
+            Some(Place::File { .. }) => is_complete,
             other => other.is_some(),
         };
         if is_chosen || advertised.is_empty() || self.settings.list(ROLES) == ["controller"] {
