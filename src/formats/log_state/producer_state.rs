@@ -96,15 +96,9 @@ impl ProducerState {
     }
 
     /// Applies a batch that was appended at `base_offset`. Recovery also uses it for the batches in
-    /// the log, which are never rejected.
-    pub fn apply(&mut self, batch: &ProducerBatch, base_offset: Offset, timestamp: Timestamp) {
-        self.apply_in_epoch(batch, base_offset, timestamp, 0);
-    }
-
-    /// Like [`ProducerState::apply`], but keeps recognizing the producer's last batches from before
-    /// `epoch_start`, the first offset of the batch's leader epoch.
-    #[doc(hidden)]
-    pub fn apply_in_epoch(
+    /// the log, which are never rejected. The producer's last batches from before `epoch_start`,
+    /// the first offset of the batch's leader epoch, are still recognized afterwards.
+    pub fn apply(
         &mut self,
         batch: &ProducerBatch,
         base_offset: Offset,

@@ -179,6 +179,8 @@ impl RecoveryCheckpoint {
 pub struct FoundCheckpoints {
     /// See [`RecoveryCheckpoint::newest`].
     pub newest: Option<(RecoveryCheckpoint, usize)>,
+    /// The journal link of the newest checkpoint.
+    pub link: JournalLink,
     /// See [`RecoveryCheckpoint::newer_version`].
     pub newer_version: Option<i64>,
     /// A slot was written but is unreadable, after a power loss during a checkpoint or through
@@ -189,33 +191,21 @@ pub struct FoundCheckpoints {
 impl FoundCheckpoints {
     /// Reads a whole file.
     pub fn of(file: &[u8]) -> FoundCheckpoints {
-        FoundCheckpoints::with_link(file).0
-    }
-
-    /// Reads a whole file, and also returns the link of its newest checkpoint.
-    #[doc(hidden)]
-    pub fn with_link(file: &[u8]) -> (FoundCheckpoints, JournalLink) {
         let (first, second) = file.split_at(file.len() / 2);
-        let (mut found, mut link) = (FoundCheckpoints::default(), JournalLink::default());
-        found.add_linked(0, first, &mut link);
-        found.add_linked(1, second, &mut link);
-        (found, link)
+        let mut found = FoundCheckpoints::default();
+        found.add(0, first);
+        found.add(1, second);
+        found
     }
 
     /// Reads one slot. The first must be added before the second.
     pub fn add(&mut self, slot: usize, bytes: &[u8]) {
-        self.add_linked(slot, bytes, &mut JournalLink::default());
-    }
-
-    /// Like [`FoundCheckpoints::add`], and sets `newest_link` if the slot is the newest so far.
-    #[doc(hidden)]
-    pub fn add_linked(&mut self, slot: usize, bytes: &[u8], newest_link: &mut JournalLink) {
         let error = match RecoveryCheckpoint::decode_linked(bytes) {
             Ok((checkpoint, link)) => {
                 let before = self.newest.as_ref();
                 if before.is_none_or(|(before, _)| checkpoint.number > before.number) {
                     self.newest = Some((checkpoint, slot));
-                    *newest_link = link;
+                    self.link = link;
                 }
                 return;
             }

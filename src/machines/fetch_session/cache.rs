@@ -135,11 +135,15 @@ impl IncrementalFetch {
 }
 
 impl SessionCache {
-    /// Creates a cache for `slots` sessions. No other shard may use the IDs in `ids`.
-    pub fn new(slots: usize, ids: Range<i32>) -> SessionCache {
-        assert!(ids.start > NO_SESSION && ids.len() > slots, "too few ids");
+    /// Creates the cache of a shard, with its share of the session IDs. It leases its `slots` from
+    /// the broker's.
+    pub fn new(slots: Lease, shard: usize, shard_count: usize) -> SessionCache {
+        let id_count = i32::MAX / i32::try_from(shard_count).expect("not that many shards");
+        let start = id_count * i32::try_from(shard).expect("below their count");
+        let ids = start.max(NO_SESSION + 1)..start + id_count;
+        assert!(!ids.is_empty(), "too few ids");
         SessionCache {
-            slots: Lease::fixed(slots),
+            slots,
             partitions_max: PARTITIONS_MAX,
             ids,
             sessions: BTreeMap::new(),
@@ -147,25 +151,6 @@ impl SessionCache {
             evictable: BTreeSet::new(),
             partition_count: 0,
             eviction_count: 0,
-        }
-    }
-
-    /// Creates a cache with `shard`'s share of a broker's `slots` and session IDs.
-    pub fn of_shard(slots: usize, shard: usize, shard_count: usize) -> SessionCache {
-        let own = slots / shard_count + usize::from(shard < slots % shard_count);
-        let count = i32::MAX / i32::try_from(shard_count).expect("not that many shards");
-        let start = count * i32::try_from(shard).expect("below their count");
-        // At most half of the IDs are in use, so a free one is found quickly.
-        let slots = own.min(count as usize / 2);
-        SessionCache::new(slots, start.max(1)..start + count)
-    }
-
-    /// Returns the cache of a shard that leases its slots from the broker's.
-    #[doc(hidden)]
-    pub fn leasing(slots: Lease, shard: usize, shard_count: usize) -> SessionCache {
-        SessionCache {
-            slots,
-            ..SessionCache::of_shard(0, shard, shard_count)
         }
     }
 

@@ -1,7 +1,7 @@
 use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use ringlog_base::protocol::messages::{FetchRequest, TopicName};
 use ringlog_base::protocol::{StrBytes, to_uuid};
-use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicId};
+use ringlog_base::types::{KafkaErrorCode, Lease, Monotonic, TopicId};
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn at(seconds: u64) -> Monotonic {
 }
 
 fn cache(slots: usize) -> SessionCache {
-    SessionCache::new(slots, 1..1000)
+    SessionCache::new(Lease::fixed(slots), 0, 1)
 }
 
 /// Topic `topic` with (partition, fetch offset).
@@ -336,8 +336,8 @@ fn names_that_no_topic_can_have_are_not_kept() {
 
 #[test]
 fn a_session_moves_to_the_shard_that_uses_it() {
-    let mut here = SessionCache::of_shard(3, 0, 2);
-    let mut there = SessionCache::of_shard(3, 1, 2);
+    let mut here = SessionCache::new(Lease::fixed(2), 0, 2);
+    let mut there = SessionCache::new(Lease::fixed(1), 1, 2);
     let id = open(&mut here, at(0), BY_ID, &[(0, 5)]);
     let foreign = open(&mut there, at(0), BY_ID, &[(0, 5)]);
     assert!(id < i32::MAX / 2 && foreign >= i32::MAX / 2);

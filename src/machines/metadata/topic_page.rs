@@ -47,19 +47,8 @@ impl MetadataImage {
     /// `partition_limit`. A topic that does not exist counts as no partition.
     ///
     /// A cursor's topic that no longer exists is skipped. A cursor beyond a topic's last partition
-    /// yields no partitions of it.
+    /// yields no partitions of it. Topics that fail `is_visible` are omitted.
     pub fn topic_page(
-        &self,
-        names: &[String],
-        cursor: Option<&TopicCursor>,
-        partition_limit: usize,
-    ) -> Result<TopicPage, CursorError> {
-        self.visible_topic_page(names, cursor, partition_limit, |_| true)
-    }
-
-    /// Like [`MetadataImage::topic_page`], but omits the topics that the client may not see.
-    #[doc(hidden)]
-    pub fn visible_topic_page(
         &self,
         names: &[String],
         cursor: Option<&TopicCursor>,

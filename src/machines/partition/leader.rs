@@ -409,7 +409,7 @@ impl Leader {
         if let Some(producer) = &batch.producer {
             let epoch_start = self.leader_epoch_start_offset;
             log.producers
-                .apply_in_epoch(producer, base_offset, batch.max_timestamp, epoch_start);
+                .apply(producer, base_offset, batch.max_timestamp, epoch_start);
         }
         log.log_end_offset = last_offset + 1;
         effects.push(LeaderEffect::Append {

@@ -18,6 +18,8 @@ pub enum OffsetSpec {
     EarliestLocal,
     /// -5: the latest one in tiered storage (KIP-1005).
     LatestTiered,
+    /// -6: the earliest one that awaits its upload to tiered storage (KIP-1023).
+    EarliestPendingUpload,
     /// The first record that is not earlier.
     Timestamp(Timestamp),
 }
@@ -33,8 +35,7 @@ impl OffsetSpec {
             -3 => (OffsetSpec::MaxTimestamp, 7),
             -4 => (OffsetSpec::EarliestLocal, 8),
             -5 => (OffsetSpec::LatestTiered, 9),
-            // The same without tiering: no offset awaits an upload either.
-            -6 => (OffsetSpec::LatestTiered, 11),
+            -6 => (OffsetSpec::EarliestPendingUpload, 11),
             0.. => (OffsetSpec::Timestamp(timestamp), 0),
             _ => return Err(KafkaErrorCode::UNSUPPORTED_VERSION),
         };
@@ -100,7 +101,7 @@ impl Leader {
                     .epoch_for_offset(log.log_start_offset)
                     .unwrap_or(-1),
             }),
-            OffsetSpec::LatestTiered => Ok(OffsetPlan::Known {
+            OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => Ok(OffsetPlan::Known {
                 offset: -1,
                 leader_epoch: -1,
             }),

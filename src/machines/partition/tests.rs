@@ -505,6 +505,7 @@ fn special_timestamps_are_known_from_their_version_on() {
         (-5, 8, Err(KafkaErrorCode::UNSUPPORTED_VERSION)),
         (-5, 9, Ok(OffsetSpec::LatestTiered)),
         (-6, 10, Err(KafkaErrorCode::UNSUPPORTED_VERSION)),
+        (-6, 11, Ok(OffsetSpec::EarliestPendingUpload)),
         (i64::MIN, 10, Err(KafkaErrorCode::UNSUPPORTED_VERSION)),
         (0, 1, Ok(OffsetSpec::Timestamp(0))),
         (i64::MAX, 1, Ok(OffsetSpec::Timestamp(i64::MAX))),
@@ -535,6 +536,7 @@ fn list_offsets_answers_from_the_bounds() {
     assert_eq!(ask(OffsetSpec::Earliest), known(1, 0));
     assert_eq!(ask(OffsetSpec::EarliestLocal), known(1, 0));
     assert_eq!(ask(OffsetSpec::LatestTiered), known(-1, -1));
+    assert_eq!(ask(OffsetSpec::EarliestPendingUpload), known(-1, -1));
     let search = OffsetPlan::SearchTimestamp {
         timestamp: 9,
         end: 3,

@@ -167,8 +167,8 @@ fn ring_folder(files: &dyn Files, log_directory: &Path) -> PathBuf {
 /// Returns `None` if the log's newest checkpoint may be lost.
 fn read_link(files: &dyn Files, directory: &Path) -> Option<JournalLink> {
     let bytes = read_small_file(files, &directory.join(CHECKPOINT_FILE)).ok()?;
-    let (found, link) = FoundCheckpoints::with_link(&bytes);
-    (found.newest.is_some() && !found.has_spoilt_slot).then_some(link)
+    let found = FoundCheckpoints::of(&bytes);
+    (found.newest.is_some() && !found.has_spoilt_slot).then_some(found.link)
 }
 
 fn identify(files: &dyn Files, directory: &Path) -> Option<TopicIdPartition> {

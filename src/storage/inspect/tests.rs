@@ -246,7 +246,7 @@ fn replay(state: &mut LogState, base_offset: Offset) {
     };
     state
         .producers
-        .apply(&batch, base_offset, 1001 + base_offset);
+        .apply(&batch, base_offset, 1001 + base_offset, 0);
     state.epochs.assign(0, base_offset);
     state.log_end_offset = base_offset + BATCH_RECORDS;
 }

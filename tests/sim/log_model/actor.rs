@@ -327,7 +327,7 @@ impl Actor {
                 );
                 state
                     .producers
-                    .apply(producer, base_offset, header.max_timestamp);
+                    .apply(producer, base_offset, header.max_timestamp, 0);
             }
             state.epochs.assign(leader_epoch, base_offset);
             state.log_end_offset = last_offset + 1;

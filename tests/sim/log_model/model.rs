@@ -269,7 +269,7 @@ impl Model {
         let mut state = ProducerState::default();
         for batch in &self.batches {
             if let Some(producer) = &batch.producer {
-                state.apply(producer, batch.base_offset, batch.max_timestamp());
+                state.apply(producer, batch.base_offset, batch.max_timestamp(), 0);
             }
         }
         state

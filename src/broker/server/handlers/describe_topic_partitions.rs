@@ -45,7 +45,7 @@ fn answer(call: &Call, request: &DescribeTopicPartitionsRequest) -> Result<Answe
     let topology = Topology::new(call);
     let image = &topology.image;
     let is_visible = |name: &str| call.is_permitted(AclOperation::Describe, Resource::Topic(name));
-    let response = match image.visible_topic_page(&names, cursor.as_ref(), limit, is_visible) {
+    let response = match image.topic_page(&names, cursor.as_ref(), limit, is_visible) {
         Ok(page) => {
             let from = cursor.as_ref().map_or("", |cursor| cursor.topic.as_str());
             let names = names.iter().map(String::as_str);

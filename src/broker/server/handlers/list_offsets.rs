@@ -42,9 +42,6 @@ use crate::shard::{ListOffsetsItem, ListedOffset, TopicView};
 /// The first version whose response has the leader epoch.
 const LEADER_EPOCH_VERSION_MIN: i16 = 4;
 
-/// The timestamp that asks for the earliest offset that awaits an upload.
-const PENDING_UPLOAD: i64 = -6;
-
 /// The replica id of a consumer.
 const CONSUMER_REPLICA_ID: i32 = -1;
 
@@ -157,7 +154,6 @@ fn item(
         current_leader_epoch: partition.current_leader_epoch,
         spec,
         isolation,
-        is_pending_upload: partition.timestamp == PENDING_UPLOAD,
         timeout: None,
     })
 }

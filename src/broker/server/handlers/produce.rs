@@ -338,7 +338,6 @@ async fn add_log_start_offsets(
         current_leader_epoch: -1,
         spec: OffsetSpec::Earliest,
         isolation: Isolation::LogEnd,
-        is_pending_upload: false,
         timeout: None,
     });
     let listed = call.node.shard.list_offsets(asked.collect()).await;

@@ -45,8 +45,6 @@ pub(crate) struct ListOffsetsItem {
     pub(crate) spec: OffsetSpec,
     /// Determines the highest offset that the lookup can see.
     pub(crate) isolation: Isolation,
-    /// In place of the latest tiered offset, it asks for the first one that awaits its upload.
-    pub(crate) is_pending_upload: bool,
     /// The client's limit for a search in the object store.
     pub(crate) timeout: Option<Duration>,
 }

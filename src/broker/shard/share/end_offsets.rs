@@ -60,7 +60,6 @@ impl Shard {
             current_leader_epoch: -1,
             spec: OffsetSpec::Latest,
             isolation: Isolation::ReadUncommitted,
-            is_pending_upload: false,
             timeout: None,
         });
         let listed = self.list_offsets(items.collect()).await.unwrap_or_default();

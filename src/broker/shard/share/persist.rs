@@ -303,7 +303,6 @@ async fn list_offset(shard: &Shard, hosted: &Hosted, spec: OffsetSpec) -> Result
         current_leader_epoch: hosted.leader_epoch,
         spec,
         isolation: Isolation::ReadUncommitted,
-        is_pending_upload: false,
         timeout: None,
     };
     let listed = shard.list_offsets(vec![item]).await;

@@ -21,7 +21,12 @@ fn seven_batches() -> ProducerState {
     for index in 0..7 {
         let next = batch(3, index * 10, 10);
         assert_eq!(state.check_sequence(&next), SequenceVerdict::New);
-        state.apply(&next, 100 + i64::from(index) * 10, 1000 + i64::from(index));
+        state.apply(
+            &next,
+            100 + i64::from(index) * 10,
+            1000 + i64::from(index),
+            0,
+        );
     }
     state
 }
@@ -90,13 +95,13 @@ fn each_of_the_last_five_batches_is_recognised_with_its_offsets() {
 fn a_sequence_wraps_after_its_largest_value() {
     let mut state = ProducerState::default();
     let first = batch(0, i32::MAX - 4, 5);
-    state.apply(&first, 0, 0);
+    state.apply(&first, 0, 0, 0);
     assert_eq!(state.get(7).unwrap().last_sequence(), i32::MAX);
     assert_eq!(state.check_sequence(&batch(0, 0, 3)), SequenceVerdict::New);
 
     let across = batch(1, i32::MAX - 1, 5);
     assert_eq!(across.last_sequence(), 2);
-    state.apply(&across, 5, 0);
+    state.apply(&across, 5, 0, 0);
     assert_eq!(state.check_sequence(&batch(1, 3, 1)), SequenceVerdict::New);
     assert!(matches!(
         state.check_sequence(&across),
@@ -111,7 +116,7 @@ fn a_marker_ends_the_transaction_and_keeps_the_sequence_of_its_epoch() {
         is_transactional: true,
         ..batch(0, 0, 10)
     };
-    state.apply(&transactional, 40, 1);
+    state.apply(&transactional, 40, 1, 0);
     assert_eq!(state.get(7).unwrap().current_txn_first_offset, Some(40));
     state.apply_marker(7, 0, 2, 3);
     assert_eq!(state.get(7).unwrap().current_txn_first_offset, None);
@@ -128,7 +133,7 @@ fn silent_producers_expire_but_not_with_an_open_transaction() {
         is_transactional: true,
         ..batch(0, 0, 1)
     };
-    state.apply(&transactional, 170, 1000);
+    state.apply(&transactional, 170, 1000, 0);
     let expiration = Duration::from_millis(500);
     assert_eq!(state.expire(at(0), 1000, expiration), 0);
     assert_eq!(state.expire(at(500), 1006 + 499, expiration), 0);
@@ -149,7 +154,7 @@ fn a_producer_that_was_heard_stays_whatever_its_timestamps_say() {
     let year_later = 1006 + 365 * 24 * 3_600_000;
     assert_eq!(state.expire(at(0), year_later, expiration), 0);
     assert_eq!(state.expire(at(499), year_later, expiration), 0);
-    state.apply(&batch(0, 70, 10), 200, 1007);
+    state.apply(&batch(0, 70, 10), 200, 1007, 0);
     assert_eq!(state.expire(at(600), year_later, expiration), 0);
     assert_eq!(state.expire(at(1099), year_later, expiration), 0);
     // A producer that is loaded at startup counts as active at that time.
@@ -204,7 +209,7 @@ proptest! {
                 .map_or(0, |entry| next_sequence(entry.last_sequence()));
             let next = ProducerBatch { producer_id, ..batch(producer_epoch, base_sequence, count) };
             if state.check_sequence(&next) == SequenceVerdict::New {
-                state.apply(&next, offset, offset);
+                state.apply(&next, offset, offset, 0);
                 offset += i64::from(count);
             }
         }
@@ -237,7 +242,7 @@ fn the_limit_evicts_the_least_recent_producers_without_a_transaction() {
             is_transactional: producer_id == 0,
             ..batch(0, 0, 1)
         };
-        state.apply(&batch, offset, limit - offset);
+        state.apply(&batch, offset, limit - offset, 0);
     }
     let kept = [0, 1]
         .into_iter()
@@ -251,7 +256,7 @@ fn across_leaders(lengths: &[i32]) -> ProducerState {
     let (mut state, mut start) = (ProducerState::default(), 0);
     for length in lengths {
         for sequence in start..start + length {
-            state.apply_in_epoch(&batch(0, sequence, 1), sequence.into(), 0, start.into());
+            state.apply(&batch(0, sequence, 1), sequence.into(), 0, start.into());
         }
         start += length;
     }
@@ -301,7 +306,7 @@ proptest! {
 fn earlier_batches_are_limited_by_count_time_and_producer_epoch() {
     let mut state = across_leaders(&[10; 8]);
     let mut bumped = state.clone();
-    bumped.apply(&batch(1, 0, 1), 80, 0);
+    bumped.apply(&batch(1, 0, 1), 80, 0, 0);
     assert!(matches!(
         bumped.check_sequence(&batch(1, 69, 1)),
         SequenceVerdict::Refused(_)
@@ -316,7 +321,7 @@ fn earlier_batches_are_limited_by_count_time_and_producer_epoch() {
 #[test]
 fn a_sequence_that_has_wrapped_around_is_no_retry_of_an_earlier_batch() {
     let mut state = across_leaders(&[5, 10]);
-    state.apply_in_epoch(&batch(0, 15, i32::MAX - 14), 15, 0, 5);
+    state.apply(&batch(0, 15, i32::MAX - 14), 15, 0, 5);
     assert_eq!(state.check_sequence(&batch(0, 0, 1)), SequenceVerdict::New);
     assert!(matches!(
         state.check_sequence(&batch(0, 1, 1)),
@@ -334,7 +339,7 @@ fn only_a_snapshot_with_history_recognizes_retries_of_the_last_five_batches() {
         is_transactional: false,
     };
     let mut state = ProducerState::default();
-    (0..7).for_each(|it| state.apply(&batch(it), it.into(), it.into()));
+    (0..7).for_each(|it| state.apply(&batch(it), it.into(), it.into(), 0));
     for (bytes, expected) in [
         (state.encode_snapshot(), 6..7),
         (state.encode_snapshot_with_history(), 2..7),
@@ -359,11 +364,11 @@ fn eviction_spares_recent_producers_and_open_transactions() {
             is_transactional,
             ..batch(0, 0, 1)
         };
-        state.apply(&first, producer_id, Timestamp::MAX);
+        state.apply(&first, producer_id, Timestamp::MAX, 0);
     }
     let first_check = Monotonic(0) + idle_time;
     assert_eq!(state.evict_idle(first_check, idle_time), 0);
-    state.apply(&batch(0, 1, 1), 8, 0);
+    state.apply(&batch(0, 1, 1), 8, 0, 0);
     assert_eq!(state.evict_idle(first_check + idle_time, idle_time), 1);
     assert_eq!(
         Vec::from_iter(state.iter().map(|it| it.producer_id)),

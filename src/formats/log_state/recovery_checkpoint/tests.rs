@@ -28,7 +28,7 @@ fn checkpoint(number: u64, producer_count: i64) -> RecoveryCheckpoint {
                 is_transactional: producer_id == 1,
             };
             let base_offset = 90 + i64::from(index) * 3;
-            checkpoint.state.producers.apply(&batch, base_offset, 77);
+            checkpoint.state.producers.apply(&batch, base_offset, 77, 0);
         }
     }
     checkpoint

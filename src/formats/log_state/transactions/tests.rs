@@ -17,7 +17,7 @@ fn batch(producer_id: ProducerId, producer_epoch: i16, base_sequence: i32) -> Pr
 
 fn write(state: &mut LogState, id: ProducerId) {
     let offset = state.log_end_offset;
-    state.producers.apply(&batch(id, 0, 0), offset, 0);
+    state.producers.apply(&batch(id, 0, 0), offset, 0, 0);
     state.log_end_offset += 1;
 }
 
@@ -99,7 +99,7 @@ fn a_marker_with_a_new_epoch_resets_the_sequence() {
 #[test]
 fn a_batch_without_a_sequence_opens_a_transaction_and_is_never_a_duplicate() {
     let mut state = LogState::default();
-    state.producers.apply(&batch(1, 0, -1), 7, 0);
+    state.producers.apply(&batch(1, 0, -1), 7, 0, 0);
     let entry = state.producers.get(1).unwrap();
     assert_eq!(entry.current_txn_first_offset, Some(7));
     assert_eq!(entry.last_sequence(), -1);

@@ -41,10 +41,10 @@ fn names(names: &[&str]) -> Vec<String> {
 #[test]
 fn all_topics_come_in_the_order_of_their_names() {
     let image = three();
-    let page = image.topic_page(&[], None, 100).expect("a page");
+    let page = image.topic_page(&[], None, 100, |_| true).expect("a page");
     let all = [("a", true, 0..2), ("b", true, 0..3), ("d", true, 0..1)];
     assert_eq!((told(&page), page.next.clone()), (all.to_vec(), None));
-    let page = image.topic_page(&names(&["d", "a", "d"]), None, 100);
+    let page = image.topic_page(&names(&["d", "a", "d"]), None, 100, |_| true);
     let page = page.expect("a page");
     let some = [("a", true, 0..2), ("d", true, 0..1)];
     assert_eq!((told(&page), page.next.clone()), (some.to_vec(), None));
@@ -61,7 +61,9 @@ fn pages_one_after_the_other_have_everything_once() {
         let mut seen = Vec::new();
         let mut next: Option<TopicCursor> = None;
         loop {
-            let page = image.topic_page(&[], next.as_ref(), limit).expect("a page");
+            let page = image
+                .topic_page(&[], next.as_ref(), limit, |_| true)
+                .expect("a page");
             let before = seen.len();
             for topic in &page.topics {
                 let partitions = topic.partitions.clone();
@@ -81,11 +83,11 @@ fn pages_one_after_the_other_have_everything_once() {
 #[test]
 fn a_full_page_points_to_the_next_topic() {
     let image = three();
-    let page = image.topic_page(&[], None, 2).expect("a page");
+    let page = image.topic_page(&[], None, 2, |_| true).expect("a page");
     assert_eq!(told(&page), [("a", true, 0..2)]);
     assert_eq!(page.next, Some(cursor("b", 0)));
     let page = image
-        .topic_page(&[], Some(&cursor("b", 1)), 1)
+        .topic_page(&[], Some(&cursor("b", 1)), 1, |_| true)
         .expect("a page");
     assert_eq!(told(&page), [("b", true, 1..2)]);
     assert_eq!(page.next, Some(cursor("b", 2)));
@@ -95,10 +97,10 @@ fn a_full_page_points_to_the_next_topic() {
 fn a_topic_that_does_not_exist_takes_no_room() {
     let image = three();
     let asked = names(&["a", "c", "x"]);
-    let page = image.topic_page(&asked, None, 3).expect("a page");
+    let page = image.topic_page(&asked, None, 3, |_| true).expect("a page");
     let expected = [("a", true, 0..2), ("c", false, 0..0), ("x", false, 0..0)];
     assert_eq!((told(&page), page.next.clone()), (expected.to_vec(), None));
-    let page = image.topic_page(&asked, None, 2).expect("a page");
+    let page = image.topic_page(&asked, None, 2, |_| true).expect("a page");
     assert_eq!((told(&page).len(), page.next), (1, Some(cursor("c", 0))));
 }
 
@@ -107,14 +109,16 @@ fn cursors_that_point_nowhere() {
     let image = three();
     // Its topic is gone, or its partition never was.
     let page = image
-        .topic_page(&[], Some(&cursor("c", 5)), 9)
+        .topic_page(&[], Some(&cursor("c", 5)), 9, |_| true)
         .expect("a page");
     assert_eq!(told(&page), [("d", true, 0..1)]);
     let far = cursor("b", i32::MAX);
-    let page = image.topic_page(&[], Some(&far), 9).expect("a page");
+    let page = image
+        .topic_page(&[], Some(&far), 9, |_| true)
+        .expect("a page");
     assert_eq!(told(&page), [("b", true, 3..3), ("d", true, 0..1)]);
-    let negative = image.topic_page(&[], Some(&cursor("b", -1)), 9);
+    let negative = image.topic_page(&[], Some(&cursor("b", -1)), 9, |_| true);
     assert_eq!(negative, Err(CursorError::NegativePartition));
-    let not_asked = image.topic_page(&names(&["a", "d"]), Some(&cursor("b", 0)), 9);
+    let not_asked = image.topic_page(&names(&["a", "d"]), Some(&cursor("b", 0)), 9, |_| true);
     assert_eq!(not_asked, Err(CursorError::TopicNotAsked));
 }

@@ -33,16 +33,16 @@ pub(in crate::log) struct Start {
 }
 
 /// Reads both slots of a checkpoint file of any size.
-async fn read_slots(file: &File) -> std::io::Result<(FoundCheckpoints, JournalLink)> {
+async fn read_slots(file: &File) -> std::io::Result<FoundCheckpoints> {
     let (size, middle) = (file.size(), file.size() / 2);
     let read = |from, end| file.read_at(from, (end - from) as usize, IoClass::Background);
     if size <= READ_TOGETHER_MAX {
-        return Ok(FoundCheckpoints::with_link(&read(0, size).await?));
+        return Ok(FoundCheckpoints::of(&read(0, size).await?));
     }
-    let (mut found, mut link) = (FoundCheckpoints::default(), JournalLink::default());
-    found.add_linked(0, &read(0, middle).await?, &mut link);
-    found.add_linked(1, &read(middle, size).await?, &mut link);
-    Ok((found, link))
+    let mut found = FoundCheckpoints::default();
+    found.add(0, &read(0, middle).await?);
+    found.add(1, &read(middle, size).await?);
+    Ok(found)
 }
 
 impl LogDirectory {
@@ -52,8 +52,8 @@ impl LogDirectory {
         let read = self
             .disk()
             .read_file(&log.join(CHECKPOINT_FILE), SMALL_FILE_SIZE_MAX);
-        let (found, link) = FoundCheckpoints::with_link(&read.await.ok()?);
-        Some((found.newest?.0.state, link))
+        let found = FoundCheckpoints::of(&read.await.ok()?);
+        Some((found.newest?.0.state, found.link))
     }
 
     /// Returns the latest leader epoch in that checkpoint.
@@ -80,7 +80,7 @@ impl Opening<'_> {
             Err(error) => return Err(LogError::io(&path, error)),
         };
         let read = read_slots(&file).await;
-        let (found, link) = read.map_err(|error| LogError::io(&path, error))?;
+        let found = read.map_err(|error| LogError::io(&path, error))?;
         if let Some(version) = found.newer_version {
             let fault = format!(
                 "checkpoint version {version} is from a newer release; run that release or, if no \
@@ -90,7 +90,7 @@ impl Opening<'_> {
             return Err(LogError::corrupt(&path, 0, fault));
         }
         self.report.has_spoilt_slot = found.has_spoilt_slot;
-        self.claim.link = link;
+        self.claim.link = found.link;
         Ok(Some((file, found.newest)))
     }
 

@@ -272,7 +272,7 @@ pub(in crate::log) fn replay_data(batch: &BatchHeader, state: &mut LogState) {
     let epoch_start = starts.rfind(|start| *start <= offset).unwrap_or(0);
     state
         .producers
-        .apply_in_epoch(&producer_batch, offset, timestamp, epoch_start);
+        .apply(&producer_batch, offset, timestamp, epoch_start);
 }
 
 /// Applies a control batch. Returns the transaction that it aborts, if any.

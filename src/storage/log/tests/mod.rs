@@ -142,7 +142,7 @@ fn append_of(reactor: &Reactor, log: &Log, producer: ProducerBatch) {
     };
     let now = reactor.wall_clock();
     let offset = append_batch(log, options, 0, (now, now));
-    log.state().producers.apply(&producer, offset, now);
+    log.state().producers.apply(&producer, offset, now, 0);
 }
 
 fn append_batch(

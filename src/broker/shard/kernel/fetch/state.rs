@@ -34,7 +34,7 @@ pub(in crate::shard) struct Fetches {
 impl Fetches {
     pub(in crate::shard) fn new(session_slots: Lease, reactor: &Reactor) -> Fetches {
         let (shard, count) = (reactor.shard().index(), reactor.shard_count());
-        let cache = |slots| RefCell::new(SessionCache::leasing(slots, shard, count));
+        let cache = |slots| RefCell::new(SessionCache::new(slots, shard, count));
         Fetches {
             waits: RefCell::default(),
             watcher_count: Cell::new(0),

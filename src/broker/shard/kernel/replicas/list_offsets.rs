@@ -62,7 +62,7 @@ impl ListOffsetsItem {
     /// Returns what a partition looks up in its history, if it has one.
     fn in_history(&self) -> Option<HistoryOffset> {
         match self.spec {
-            _ if self.is_pending_upload => Some(HistoryOffset::EarliestPendingUpload),
+            OffsetSpec::EarliestPendingUpload => Some(HistoryOffset::EarliestPendingUpload),
             OffsetSpec::LatestTiered => Some(HistoryOffset::LatestTiered),
             OffsetSpec::Earliest => Some(HistoryOffset::Earliest),
             _ => None,

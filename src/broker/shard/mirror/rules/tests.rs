@@ -43,7 +43,7 @@ fn log(open_count: i64) -> LogState {
             last_offset_delta: 0,
             is_transactional: true,
         };
-        log.producers.apply(&batch, producer_id, 0);
+        log.producers.apply(&batch, producer_id, 0, 0);
     }
     log
 }

@@ -23,7 +23,7 @@ fn earlier_producers() -> ProducerState {
         is_transactional: false,
     };
     let mut producers = ProducerState::default();
-    producers.apply(&batch, 3, 1000);
+    producers.apply(&batch, 3, 1000, 0);
     producers
 }
 

@@ -162,10 +162,7 @@ fn a_journal_stays_until_the_checkpoint_that_ends_its_link_is_durable() {
         });
         sim.run_until(|sim| {
             let contents = sim.file_contents(MachineId::FIRST, &path).unwrap();
-            matches!(
-                FoundCheckpoints::with_link(&contents).1,
-                JournalLink::Stored(_)
-            )
+            matches!(FoundCheckpoints::of(&contents).link, JournalLink::Stored(_))
         });
         sim.kill(replaying);
         // This removes the journal without opening a log.
