@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::CertificateError;
 use ureq::http::{Response, Uri};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body};
@@ -38,7 +39,13 @@ pub(super) enum EndpointError {
 }
 
 fn request_advice(error: &ureq::Error) -> &'static str {
-    if error.to_string().contains("UnknownIssuer") {
+    let tls_error = match error {
+        ureq::Error::Rustls(error) => Some(error),
+        // A failed handshake surfaces as an I/O error of the stream.
+        ureq::Error::Io(error) => error.get_ref().and_then(|it| it.downcast_ref()),
+        _ => None,
+    };
+    if let Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) = tls_error {
         "; add an ssl.truststore.location option to sasl.jaas.config"
     } else {
         ""
