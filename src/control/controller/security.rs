@@ -63,7 +63,6 @@ pub type SecurityResult = Result<Vec<Acl>, (i16, String)>;
 
 impl Controller {
     /// Returns the records of a request, and a result for each of its elements.
-    #[doc(hidden)]
     pub fn decide_security(
         &self,
         request: SecurityRequest,
@@ -123,7 +122,6 @@ impl Controller {
     }
 
     /// Rejects records that delete a credential with which brokers log in to each other.
-    #[doc(hidden)]
     pub fn check_broker_credentials(
         records: &[SecurityRecord],
         in_use: &[CredentialId],
@@ -144,7 +142,6 @@ impl Controller {
     }
 
     /// Sets the records of `ringlog format --add-scram`, which a new cluster begins with.
-    #[doc(hidden)]
     pub fn set_bootstrap(&mut self, records: &[SecurityRecord]) {
         records.iter().for_each(|it| self.bootstrap.apply(it));
     }

@@ -173,19 +173,16 @@ impl MetaProperties {
     }
 
     /// Works like [`MetaProperties::encode`] for any format version.
-    #[doc(hidden)]
     pub fn encode_with_format(&self, format: u32) -> String {
         self.encode_with(format, "")
     }
 
     /// Returns the text for a cluster member's directory.
-    #[doc(hidden)]
     pub fn encode_for_cluster(&self, first_quorum: &FirstQuorum) -> String {
         self.encode_with(CLUSTER_FORMAT_VERSION, &first_quorum.line())
     }
 
     /// Returns `text` with another data format version, and with or without the journal's.
-    #[doc(hidden)]
     pub fn with_format(
         text: &str,
         data_format: u32,
@@ -196,14 +193,12 @@ impl MetaProperties {
     }
 
     /// Returns `text` with journals in `folder`, or else in the directory itself.
-    #[doc(hidden)]
     pub fn with_journal(text: &str, folder: Option<&str>) -> Result<String, FormatError> {
         let format = data_format_version(text)?;
         MetaProperties::rewrite(text, format, Some(folder), requested_release(text))
     }
 
     /// Returns `text` with an earlier release's feature levels as the initial ones.
-    #[doc(hidden)]
     pub fn for_release(text: &str, release: Release) -> Result<String, FormatError> {
         let format = data_format_version(text)?;
         let journal = has_journal(text).then(|| journal_folder(text));

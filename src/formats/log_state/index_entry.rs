@@ -93,7 +93,6 @@ impl AbortedTransaction {
         })
     }
 
-    #[doc(hidden)]
     pub fn encode(&self) -> [u8; Self::SIZE] {
         let mut bytes = [0; Self::SIZE];
         bytes[..2].copy_from_slice(&Self::VERSION.to_be_bytes());
@@ -105,13 +104,11 @@ impl AbortedTransaction {
     }
 
     /// Returns the contents of a file with these entries.
-    #[doc(hidden)]
     pub fn encode_all(entries: &[AbortedTransaction]) -> Vec<u8> {
         entries.iter().flat_map(Self::encode).collect()
     }
 
     /// Reads a whole file.
-    #[doc(hidden)]
     pub fn decode_all(file: &[u8]) -> Result<Vec<AbortedTransaction>, FormatError> {
         let (entries, []) = file.as_chunks::<{ Self::SIZE }>() else {
             return Err(FormatError::Truncated("an aborted transaction"));

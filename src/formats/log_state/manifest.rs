@@ -48,7 +48,6 @@ pub struct SegmentManifest {
 impl SegmentManifest {
     /// Returns the offset up to which a cleaned segment has batches. That is its end, unless an
     /// imported segment is followed by a gap that its index cannot span.
-    #[doc(hidden)]
     pub fn batches_end(base_offset: Offset, end_offset: Offset) -> Offset {
         end_offset.min(base_offset.saturating_add(1 << 31))
     }

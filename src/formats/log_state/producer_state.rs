@@ -62,7 +62,6 @@ pub enum SequenceVerdict {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ProducerState {
     entries: ProducerTable,
-    #[doc(hidden)]
     pub transactions: Transactions,
 }
 
@@ -71,7 +70,6 @@ impl ProducerState {
     ///
     /// An unknown producer may start with any sequence: its earlier batches may have been deleted
     /// by retention.
-    #[doc(hidden)]
     pub fn check_sequence(&self, batch: &ProducerBatch) -> SequenceVerdict {
         let Some(entry) = self.entries.get(batch.producer_id) else {
             return SequenceVerdict::New;
@@ -135,7 +133,6 @@ impl ProducerState {
 
     /// Applies the marker at `offset`. Returns the transaction that it ends, if one is open, as an
     /// entry for the index of aborted ones.
-    #[doc(hidden)]
     pub fn end_transaction(
         &mut self,
         (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
@@ -189,20 +186,17 @@ impl ProducerState {
     }
 
     /// Like [`ProducerState::expire`], but ignores timestamps, which clients choose.
-    #[doc(hidden)]
     pub fn evict_idle(&mut self, now: Monotonic, idle_time: Duration) -> usize {
         self.entries
             .retain(|it| it.silence(now) < idle_time || it.current_txn_first_offset.is_some())
     }
 
     /// Returns the bytes that the producers take in memory. A checkpoint needs fewer.
-    #[doc(hidden)]
     pub fn memory_size(&self) -> usize {
         self.entries.memory_size()
     }
 
     /// Forgets all producers without an open transaction.
-    #[doc(hidden)]
     pub fn reset(&mut self) {
         self.entries
             .retain(|it| it.current_txn_first_offset.is_some());
@@ -210,7 +204,6 @@ impl ProducerState {
 
     /// Drops the batches that end at or after `offset`. Returns the producers whose state before
     /// that offset must be read from the log and passed to [`ProducerState::restore`].
-    #[doc(hidden)]
     pub fn cut(&mut self, offset: Offset) -> Vec<ProducerId> {
         let (mut ids, cuts_transactions) = (Vec::new(), self.may_have_transactions_from(offset));
         self.entries.retain(|entry| {
@@ -229,7 +222,6 @@ impl ProducerState {
     }
 
     /// Returns whether a transactional batch or a marker may be at or after `offset`.
-    #[doc(hidden)]
     pub fn may_have_transactions_from(&self, offset: Offset) -> bool {
         match self.transactions.end_offset {
             0 => self.entries.iter().any(ProducerEntry::is_transactional),
@@ -239,7 +231,6 @@ impl ProducerState {
 
     /// Takes the producers `ids` from `replayed`, the result of a replay that ended at the
     /// truncation point.
-    #[doc(hidden)]
     pub fn restore(&mut self, ids: &[ProducerId], replayed: &ProducerState) {
         for id in ids {
             let kept = self.entries.remove(*id);
@@ -262,7 +253,6 @@ impl ProducerState {
     }
 
     /// Adds the older batches that `other`, the state at another offset, has of these producers.
-    #[doc(hidden)]
     pub fn extend_history(&mut self, other: &ProducerState) {
         self.entries.retain(|entry| {
             if let Some(other) = other.get(entry.producer_id) {
@@ -274,13 +264,11 @@ impl ProducerState {
     }
 
     /// Returns whether a producer's last five batches are known, or all of its epoch.
-    #[doc(hidden)]
     pub fn has_recent_batches(&self, id: ProducerId) -> bool {
         let entry = self.entries.get(id);
         entry.is_some_and(|it| it.batches().len() == BATCHES_RETAINED || it.has_first_batch())
     }
 
-    #[doc(hidden)]
     pub fn is_transactional(&self, id: ProducerId) -> bool {
         self.get(id).is_some_and(ProducerEntry::is_transactional)
     }
@@ -326,7 +314,6 @@ impl ProducerState {
     }
 
     /// Returns whether producers have been evicted before their expiry, or soon will be.
-    #[doc(hidden)]
     pub fn is_near_limit(&self) -> bool {
         self.len() > PRODUCERS_MAX - EVICTION_COUNT
     }
@@ -386,7 +373,6 @@ impl ProducerState {
 
     /// Like [`ProducerState::encode_snapshot`], with an entry for each of a producer's last
     /// batches. A reader that expects one entry for each producer keeps the last.
-    #[doc(hidden)]
     pub fn encode_snapshot_with_history(&self) -> Vec<u8> {
         self.encode_batches(BATCHES_RETAINED)
     }

@@ -63,7 +63,6 @@ impl RecoveryCheckpoint {
     }
 
     /// Encodes a slot with the log's link as its last field, which older releases ignore.
-    #[doc(hidden)]
     pub fn encode_linked(&self, link: JournalLink) -> Vec<u8> {
         let mut payload = Vec::new();
         for value in [

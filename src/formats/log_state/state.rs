@@ -21,7 +21,6 @@ pub struct LogState {
 
 impl LogState {
     /// Returns the offset below which every transaction has a marker below `high_watermark`.
-    #[doc(hidden)]
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         match self.producers.transactions.first_unstable(high_watermark) {
             Some(first) => first.max(self.log_start_offset).min(high_watermark),

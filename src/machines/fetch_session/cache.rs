@@ -84,13 +84,11 @@ impl IncrementalFetch {
         self.id
     }
 
-    #[doc(hidden)]
     pub fn partition_count(&self) -> usize {
         self.session.borrow().partition_count()
     }
 
     /// Returns the partitions to read: all but those that `watcher` has parked and not `marked`.
-    #[doc(hidden)]
     pub fn topics(
         &self,
         watcher: Option<u64>,
@@ -105,7 +103,6 @@ impl IncrementalFetch {
     }
 
     /// Appends the partition that is parked in `slot` to `topics`, and returns it.
-    #[doc(hidden)]
     pub fn unpark<'a>(
         &self,
         slot: u32,
@@ -121,7 +118,6 @@ impl IncrementalFetch {
 
     /// Takes a result for each listed partition, and the slot in which to park it. Returns which of
     /// them the client must see, or an error if another request of the session has begun.
-    #[doc(hidden)]
     pub fn finish_request(
         &self,
         answers: impl Iterator<Item = (PartitionAnswer, Option<u32>)>,
@@ -155,7 +151,6 @@ impl SessionCache {
     }
 
     /// Evicts the sessions in leased slots that were unused for [`EVICTION_AGE_MIN`].
-    #[doc(hidden)]
     pub fn release_stale(&mut self, now: Monotonic) {
         while self.sessions.len() > self.slots.floor()
             && let Some(&(last_used_at, id)) = self.by_last_use.first()
@@ -196,7 +191,6 @@ impl SessionCache {
     ///
     /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, or
     /// `FETCH_SESSION_TOPIC_ID_ERROR` if only one of the session and the request uses topic IDs.
-    #[doc(hidden)]
     pub fn begin_request(
         &mut self,
         now: Monotonic,

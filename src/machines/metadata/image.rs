@@ -148,34 +148,28 @@ impl MetadataImage {
     }
 
     /// Returns the settings of a group, if it has any. The group itself need not exist.
-    #[doc(hidden)]
     pub fn group_config(&self, group_id: &str) -> Option<&Overrides> {
         self.group_configs.get(group_id).map(|set| &**set)
     }
 
     /// Returns the IDs of the groups that have settings, in order.
-    #[doc(hidden)]
     pub fn configured_groups(&self) -> impl ExactSizeIterator<Item = &Arc<str>> {
         self.group_configs.keys()
     }
 
     /// Returns the subscriptions to client telemetry, by name.
-    #[doc(hidden)]
     pub fn client_metrics(&self) -> &Arc<BTreeMap<Arc<str>, Arc<Overrides>>> {
         &self.client_metrics
     }
 
-    #[doc(hidden)]
     pub fn security(&self) -> &SecurityState {
         &self.security
     }
 
-    #[doc(hidden)]
     pub fn acls(&self) -> &Acls {
         &self.security.acls
     }
 
-    #[doc(hidden)]
     pub fn scram_credential(
         &self,
         mechanism: ScramMechanism,
@@ -185,7 +179,6 @@ impl MetadataImage {
     }
 
     /// Later images return the same `Arc` until a quota changes or a snapshot is loaded.
-    #[doc(hidden)]
     pub fn client_quotas(&self) -> &Arc<ClientQuotas> {
         &self.security.quotas
     }

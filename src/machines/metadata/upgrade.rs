@@ -9,7 +9,6 @@ use super::record::FeatureRecord;
 
 impl MetadataImage {
     /// Returns the newest release whose records, settings and messages may be used.
-    #[doc(hidden)]
     pub fn finalized_release(&self) -> Release {
         let level = |name| self.features().get(name).copied();
         Release::with_levels(
@@ -19,7 +18,6 @@ impl MetadataImage {
     }
 
     /// Fails with a message for the client until `release` is finalized. `what` begins a sentence.
-    #[doc(hidden)]
     pub fn check_finalized(&self, release: Release, what: &str) -> Result<(), String> {
         if self.finalized_release() >= release {
             return Ok(());
@@ -31,7 +29,6 @@ impl MetadataImage {
     }
 
     /// Checks that every node can apply the settings of a topic, broker or group.
-    #[doc(hidden)]
     pub fn check_storable(&self, current: &Overrides, wanted: &Overrides) -> Result<(), String> {
         for (name, value) in wanted {
             if current.get(name) != Some(value) {
@@ -45,7 +42,6 @@ impl MetadataImage {
 
 impl FeatureRecord {
     /// Returns the records that finalize `release`.
-    #[doc(hidden)]
     pub fn finalizing(release: Release) -> impl Iterator<Item = FeatureRecord> {
         let levels = [
             (METADATA_VERSION, release.metadata_level()),

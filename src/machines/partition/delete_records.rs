@@ -15,7 +15,6 @@ impl Leader {
     /// `POLICY_VIOLATION` unless the topic `is_deletable`, which an only compacted one is not,
     /// `OFFSET_OUT_OF_RANGE` for another negative offset and beyond the high watermark, or the
     /// partition's error while it does not lead.
-    #[doc(hidden)]
     pub fn check_delete_records(
         &self,
         offset: Offset,

@@ -21,7 +21,6 @@ pub enum Acks {
 
 impl Acks {
     /// The wire's number; anything else is `INVALID_REQUIRED_ACKS`.
-    #[doc(hidden)]
     pub fn decode(acks: i16) -> Result<Acks, KafkaErrorCode> {
         match acks {
             0 => Ok(Acks::None),

@@ -153,7 +153,6 @@ impl Leader {
     }
 
     /// Handles one event, and appends its effects to `effects` in order.
-    #[doc(hidden)]
     pub fn handle(
         &mut self,
         now: Monotonic,
@@ -200,7 +199,6 @@ impl Leader {
 
     /// Asserts the invariants that hold between any two steps.
     #[cold]
-    #[doc(hidden)]
     pub fn check_invariants(&self, log: &LogState) {
         let (writes, commits) = (&self.waiting_for_write, &self.waiting_for_commit);
         if self.role != Role::Leading {
@@ -242,14 +240,12 @@ impl Leader {
     }
 
     /// Returns the log's progress as of the last [`Event::Progress`].
-    #[doc(hidden)]
     pub fn progress(&self) -> Progress {
         self.progress
     }
 
     /// Returns the ticket and end offset of each waiting batch that ends above `after` and at most
     /// at `through`.
-    #[doc(hidden)]
     #[inline]
     pub fn waiting_between(
         &self,
@@ -262,7 +258,6 @@ impl Leader {
     }
 
     /// Prefetches the separate allocations that an append uses.
-    #[doc(hidden)]
     #[inline]
     pub fn prefetch(&self) {
         self.waiting_for_write.prefetch_end();
@@ -273,7 +268,6 @@ impl Leader {
     }
 
     /// Returns the number of batches that wait for their acknowledgement.
-    #[doc(hidden)]
     pub fn waiting_count(&self) -> usize {
         self.waiting_for_write.len() + self.waiting_for_commit.len()
     }
@@ -281,7 +275,6 @@ impl Leader {
     /// Checks that a read for `current_leader_epoch` (-1 if the client sent none) may be served.
     /// Fails with `FENCED_LEADER_EPOCH`, `UNKNOWN_LEADER_EPOCH`, or the partition's error while it
     /// does not lead.
-    #[doc(hidden)]
     pub fn check_leadership(
         &self,
         current_leader_epoch: LeaderEpoch,
@@ -314,7 +307,6 @@ impl Leader {
 
     /// The bound for a fetch that starts at `fetch_offset`; `OFFSET_OUT_OF_RANGE` outside the log.
     /// A bound at or below `fetch_offset` means that there is nothing to read yet.
-    #[doc(hidden)]
     pub fn fetch_bound(
         &self,
         fetch_offset: Offset,
@@ -569,7 +561,6 @@ impl Leader {
 
     /// Fails the requests that wait, so that their clients look for another leader. A coordinator's
     /// batches have no deadline and keep waiting, because its state already includes them.
-    #[doc(hidden)]
     pub fn redirect_waiters(&mut self, effects: &mut Vec<LeaderEffect>) {
         let last_deadline = Monotonic(Monotonic::MAX.0 - 1);
         for queue in [&mut self.waiting_for_write, &mut self.waiting_for_commit] {
@@ -581,7 +572,6 @@ impl Leader {
 
     /// Removes the chosen batches that wait for the high watermark, and returns them in offset
     /// order. The caller must complete them.
-    #[doc(hidden)]
     pub fn take_uncommitted(
         &mut self,
         log: &LogState,

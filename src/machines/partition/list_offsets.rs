@@ -27,7 +27,6 @@ pub enum OffsetSpec {
 impl OffsetSpec {
     /// Reads the field of a request of `api_version`; `UNSUPPORTED_VERSION` for a special value
     /// that this version does not have, and for any other negative one.
-    #[doc(hidden)]
     pub fn decode(timestamp: i64, api_version: i16) -> Result<OffsetSpec, KafkaErrorCode> {
         let (spec, since) = match timestamp {
             -1 => (OffsetSpec::Latest, 0),
@@ -74,7 +73,6 @@ impl Leader {
     ///
     /// `OFFSET_NOT_AVAILABLE` (known from v5 on; for older versions, return `LEADER_NOT_AVAILABLE`)
     /// while a new leader does not know how far its predecessor had committed.
-    #[doc(hidden)]
     pub fn plan_list_offset(
         &self,
         spec: OffsetSpec,

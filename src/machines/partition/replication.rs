@@ -13,7 +13,6 @@ use super::leader::Leader;
 
 impl Leader {
     /// Like [`Leader::new`], for a follower that knows `high_watermark` to be committed.
-    #[doc(hidden)]
     pub fn promoted(
         node_id: NodeId,
         policy: LeaderPolicy,
@@ -32,7 +31,6 @@ impl Leader {
     }
 
     /// Takes the metadata's state of a partition that this node leads.
-    #[doc(hidden)]
     pub fn assign(
         &mut self,
         now: Monotonic,
@@ -56,7 +54,6 @@ impl Leader {
     }
 
     /// Counts a follower's progress.
-    #[doc(hidden)]
     pub fn follower_fetched(
         &mut self,
         now: Monotonic,
@@ -84,7 +81,6 @@ impl Leader {
     }
 
     /// Looks for followers that lag by more than `lag_max`. The driver calls it periodically.
-    #[doc(hidden)]
     pub fn check_followers(
         &mut self,
         now: Monotonic,
@@ -100,7 +96,6 @@ impl Leader {
 
     /// Returns the followers to compare if part of the ISR has held a commit back since the
     /// previous call. The driver calls it periodically.
-    #[doc(hidden)]
     pub fn check_delay(&mut self) -> Option<Delay> {
         let own_end = self.stored_end();
         self.delays
@@ -108,57 +103,48 @@ impl Leader {
     }
 
     /// Returns the followers that were outside the ISR at the last [`Leader::check_followers`].
-    #[doc(hidden)]
     pub fn follower_lags(&self) -> impl Iterator<Item = &FollowerLag> {
         self.lags.all()
     }
 
     /// The ISR change to send to the controller, again and again until the metadata changes.
-    #[doc(hidden)]
     pub fn isr_proposal(&self) -> Option<&IsrProposal> {
         self.isr
             .proposal()
             .filter(|_| self.check_leadership(-1).is_ok())
     }
 
-    #[doc(hidden)]
     pub fn followers(&self) -> &[FollowerProgress] {
         self.isr.followers()
     }
 
-    #[doc(hidden)]
     pub fn isr_count(&self) -> usize {
         self.isr.count()
     }
 
-    #[doc(hidden)]
     pub fn is_under_min_isr(&self) -> bool {
         self.isr.count() < self.isr.required(self.policy.min_insync_replicas)
     }
 
     /// Returns whether every follower that can become leader has deleted the records below
     /// `offset`. Below the minimum ISR, that includes eligible replicas that are out of reach.
-    #[doc(hidden)]
     pub fn have_followers_deleted(&self, offset: Offset) -> bool {
         !self.is_under_min_isr() && self.isr.maximal().all(|it| it.log_start_offset >= offset)
     }
 
     /// Returns whether every replica that can become leader ends at `end`, as this one does. The
     /// high watermark does not show that a follower has truncated an earlier leader's records.
-    #[doc(hidden)]
     pub fn do_all_end_at(&self, end: Offset) -> bool {
         self.high_watermark == end
             && self.isr.committed_end(end, self.policy.min_insync_replicas) == Some(end)
     }
 
     /// Returns whether the high watermark is new to a follower, which is then taken to know it.
-    #[doc(hidden)]
     pub fn tell_high_watermark(&mut self, node_id: NodeId) -> bool {
         self.isr.tell(node_id, self.high_watermark)
     }
 
     /// For simulations only: acknowledges without waiting for followers.
-    #[doc(hidden)]
     pub fn ignore_followers(&mut self) {
         self.ignores_followers = true;
     }

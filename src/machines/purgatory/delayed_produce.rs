@@ -131,7 +131,6 @@ impl<T> DelayedProduce<T> {
     }
 
     /// Removes the chosen waiters, and returns them with their deadlines in offset order.
-    #[doc(hidden)]
     pub fn take(&mut self, is_chosen: impl Fn(&T) -> bool) -> Vec<(T, Monotonic)> {
         let waiters = std::mem::take(&mut self.waiters).into_iter();
         let (chosen, others): (VecDeque<_>, _) = waiters.partition(|it| is_chosen(&it.value));

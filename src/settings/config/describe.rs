@@ -240,7 +240,6 @@ impl DynamicBrokerConfig {
     /// Describes the settings that have no row of their own in the table, as seen at `level`: the
     /// keys with a listener prefix, and the dynamic keys that have no effect. They are
     /// keyed by their full names.
-    #[doc(hidden)]
     pub fn describe_ineffective(&self, level: BrokerLevel) -> BTreeMap<String, Described> {
         let cluster = (&self.cluster, ConfigSource::DynamicDefaultBroker);
         let levels = match level {

@@ -6,7 +6,6 @@
 pub struct SecurityError(String);
 
 impl SecurityError {
-    #[doc(hidden)]
     pub fn new(message: impl Into<String>) -> SecurityError {
         SecurityError(message.into())
     }

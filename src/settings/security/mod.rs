@@ -8,7 +8,6 @@ pub mod acl;
 pub mod delegation;
 mod error;
 pub mod files;
-#[doc(hidden)]
 pub mod fuzzing;
 pub mod listener;
 pub mod machine;

@@ -22,13 +22,11 @@ use crate::controller::balance::{BrokerCondition, Conditions, Revision, Start, V
 
 impl Controller {
     /// Does one short step of planning. Returns whether more are pending.
-    #[doc(hidden)]
     pub fn step_balancer(&mut self, now: Monotonic) -> bool {
         self.soft.balancer.step(now)
     }
 
     /// Returns only the totals of the balancer's latest plan.
-    #[doc(hidden)]
     pub fn balance_totals(&self) -> BalanceView {
         self.soft.balancer.totals()
     }

@@ -18,7 +18,6 @@ use crate::controller::{
 
 impl Controller {
     /// Creates the controller of a node in cluster mode, without metadata.
-    #[doc(hidden)]
     pub fn for_cluster(config: Arc<BrokerConfig>) -> Controller {
         let cluster = config.cluster();
         let interval = cluster.leader_imbalance_check_interval;
@@ -32,7 +31,6 @@ impl Controller {
 
     /// Resets the soft state when this node becomes the active controller. Every broker gets a
     /// fresh session, except for the registration that a converted single node left behind.
-    #[doc(hidden)]
     pub fn activate(&mut self, now: Monotonic) {
         self.soft = SoftState {
             last_tick: now,
@@ -47,13 +45,11 @@ impl Controller {
     }
 
     /// Records the voters that are also brokers, which no configuration lists.
-    #[doc(hidden)]
     pub fn set_combined_voters(&mut self, voters: Vec<NodeId>) {
         self.soft.combined_voters = voters;
     }
 
     /// Renews a session when a heartbeat arrives, so that its time in the queue does not count.
-    #[doc(hidden)]
     pub fn touch(&mut self, now: Monotonic, node_id: NodeId, broker_epoch: i64) {
         if self.check_broker_epoch(node_id, broker_epoch).is_ok() {
             self.soft.renew(now, node_id, broker_epoch);
@@ -62,7 +58,6 @@ impl Controller {
 
     /// Decides on a request, changing only soft state. `next_index` is the index that the entry
     /// will have. A single node accepts the administrative requests.
-    #[doc(hidden)]
     pub fn decide_cluster(
         &mut self,
         now: Monotonic,

@@ -51,7 +51,6 @@ impl Controller {
 
     /// Returns whether this node should give up its role before it decides on `request`, because
     /// each decision would wait for its disk or its link.
-    #[doc(hidden)]
     pub fn is_too_slow_for(&self, request: &ClusterRequest) -> bool {
         let own_id = self.config.node_id;
         // Two degraded voters would hand the role back and forth.

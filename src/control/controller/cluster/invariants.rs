@@ -62,7 +62,6 @@ impl Controller {
 
     /// Asserts the invariants that hold after an entry has changed the metadata from `before`. It
     /// includes `ValidControllerIsrAndElr` of the specification of KIP-966.
-    #[doc(hidden)]
     pub fn check_invariants(&self, before: &MetadataImage) {
         let image = &self.image;
         for broker in image.brokers() {

@@ -55,7 +55,6 @@ impl Controller {
     }
 
     /// Returns the time of each active or degraded broker, or `None` for one that is unknown.
-    #[doc(hidden)]
     pub fn catch_up_times(&self) -> BTreeMap<NodeId, Option<Duration>> {
         let counts = self.out_of_sync_counts();
         let ids = self.image.brokers().map(|it| it.node_id);

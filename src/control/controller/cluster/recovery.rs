@@ -13,7 +13,6 @@ const LEADER_EPOCH_GAP: LeaderEpoch = 1000;
 impl Controller {
     /// Unregisters the `lost` brokers, so that no election waits for them, and skips leader epochs.
     /// Returns the partitions of which no remaining broker is known to have every committed record.
-    #[doc(hidden)]
     pub fn abandon_brokers(&mut self, lost: &[NodeId]) -> Result<Vec<String>, String> {
         let reason = |Rejection(_, reason)| reason;
         let mut draft = Draft::new(&self.image, Monotonic::default(), 0);

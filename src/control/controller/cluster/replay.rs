@@ -11,7 +11,6 @@ use crate::controller::Controller;
 
 impl Controller {
     /// Encodes all replicated state. A single node's snapshot converts it to a cluster.
-    #[doc(hidden)]
     pub fn encode_snapshot(&self) -> Bytes {
         let deleted = self.image.deleted_in_order();
         let history = deleted
@@ -23,7 +22,6 @@ impl Controller {
     }
 
     /// Replaces all state with a snapshot; an empty one has no metadata. An error changes nothing.
-    #[doc(hidden)]
     pub fn restore(&mut self, snapshot: &Bytes) -> Result<(), String> {
         let mut restored = Controller::new(Arc::clone(&self.config));
         restored.cluster = self.cluster;
@@ -36,7 +34,6 @@ impl Controller {
     }
 
     /// Applies a committed entry. After an error, the node must stop.
-    #[doc(hidden)]
     pub fn replay_entry(&mut self, entry: &Bytes) -> Result<(), String> {
         let mut delta = MetadataDelta::default();
         for bytes in split_entry(entry).map_err(|error| error.to_string())? {

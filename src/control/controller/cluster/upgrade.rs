@@ -13,13 +13,11 @@ use crate::controller::Controller;
 
 impl Controller {
     /// Sets the feature levels of a new cluster. Call it after [`Controller::activate`].
-    #[doc(hidden)]
     pub fn set_first_release(&mut self, release: Release) {
         self.soft.first_release = Some(release);
     }
 
     /// Records the release of each node that the quorum's leader knows.
-    #[doc(hidden)]
     pub fn set_node_releases(&mut self, releases: BTreeMap<NodeId, Option<Release>>) {
         self.soft.node_releases = releases;
     }

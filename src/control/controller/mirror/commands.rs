@@ -89,7 +89,6 @@ pub(super) fn successor(
 impl Controller {
     /// Returns the records of one atomic change. `index` is its position in the metadata log, and
     /// `directories` are those in which a single node may create partitions.
-    #[doc(hidden)]
     pub fn decide_mirror(
         &self,
         index: u64,

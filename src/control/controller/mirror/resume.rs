@@ -30,7 +30,6 @@ impl Controller {
 
     /// Returns the records that mark mirrors as restored, and pause those that run. Waivers end,
     /// because they may be from before a promotion.
-    #[doc(hidden)]
     pub fn pause_restored_mirrors(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         for mirror in self.image.mirrors().filter(|it| it.is_changed_by_restore()) {

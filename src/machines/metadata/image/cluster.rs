@@ -56,7 +56,6 @@ impl DeletedTopics {
 
 impl MetadataImage {
     /// Returns the default for a partition that has none or does not exist.
-    #[doc(hidden)]
     pub fn partition_extra(&self, of: TopicIdPartition) -> &PartitionExtra {
         let extras = self.extras.get(&of.topic_id);
         let extra = extras.and_then(|extras| extras.get(&of.partition));
@@ -65,7 +64,6 @@ impl MetadataImage {
 
     /// Returns whether a partition's replicas are known to have all committed records of a log that
     /// last agreed with the leader of `epoch`. `None` is an unknown epoch.
-    #[doc(hidden)]
     pub fn has_records_of(&self, of: TopicIdPartition, epoch: Option<LeaderEpoch>) -> bool {
         let (Some(state), extra) = (self.partition(of), self.partition_extra(of)) else {
             return false;
@@ -82,7 +80,6 @@ impl MetadataImage {
     }
 
     /// Returns the partitions whose [`PartitionExtra`] is not the default.
-    #[doc(hidden)]
     pub fn partition_extras(&self) -> impl Iterator<Item = (TopicIdPartition, &PartitionExtra)> {
         self.extras.iter().flat_map(|(&topic_id, extras)| {
             extras.iter().map(move |(&partition, extra)| {
@@ -96,13 +93,11 @@ impl MetadataImage {
     }
 
     /// Returns `None` for an unknown broker and for a single node's registration.
-    #[doc(hidden)]
     pub fn broker_status(&self, id: NodeId) -> Option<&BrokerStatus> {
         self.statuses.get(&id)
     }
 
     /// An unknown broker is fenced, and a single node's registration is active.
-    #[doc(hidden)]
     pub fn broker_state(&self, id: NodeId) -> BrokerState {
         match self.statuses.get(&id) {
             Some(status) => status.state,
@@ -111,48 +106,40 @@ impl MetadataImage {
         }
     }
 
-    #[doc(hidden)]
     pub fn is_unfenced(&self, id: NodeId) -> bool {
         self.broker_state(id) != BrokerState::Fenced
     }
 
     /// Returns whether the broker is unfenced and not in controlled shutdown.
-    #[doc(hidden)]
     pub fn is_active(&self, id: NodeId) -> bool {
         self.broker_state(id) == BrokerState::Active
     }
 
     /// Returns the directories of a registration with a cluster, and none for any other.
-    #[doc(hidden)]
     pub fn broker_directories(&self, id: NodeId) -> &[DirectoryId] {
         self.statuses.get(&id).map_or(&[], |s| &s.directories)
     }
 
     /// Returns the log directories that a broker last reported as cordoned.
-    #[doc(hidden)]
     pub fn cordoned_directories(&self, id: NodeId) -> &[DirectoryId] {
         self.cordoned.get(&id).map_or(&[], Vec::as_slice)
     }
 
-    #[doc(hidden)]
     pub fn withdrawal(&self, id: NodeId) -> Option<Withdrawal> {
         self.withdrawals.get(&id).copied()
     }
 
-    #[doc(hidden)]
     pub fn is_in_maintenance(&self, id: NodeId) -> bool {
         self.withdrawal(id) == Some(Withdrawal::Maintenance)
     }
 
     /// Returns whether the broker registered without this directory.
-    #[doc(hidden)]
     pub fn is_directory_offline(&self, id: NodeId, directory: DirectoryId) -> bool {
         let online = self.broker_directories(id);
         directory != DirectoryId::UNASSIGNED && !online.is_empty() && !online.contains(&directory)
     }
 
     /// Returns the replicas on fenced or unknown brokers, or in offline directories.
-    #[doc(hidden)]
     pub fn offline_replicas(&self, of: TopicIdPartition) -> Vec<NodeId> {
         let Some(partition) = self.partition(of) else {
             return Vec::new();
@@ -165,13 +152,11 @@ impl MetadataImage {
     }
 
     /// Returns the IDs of the latest 100,000 deleted topics.
-    #[doc(hidden)]
     pub fn deleted_topics(&self) -> BTreeSet<TopicId> {
         let ids = self.deleted_in_order();
         ids.filter(|id| !self.topics.contains_key(id)).collect()
     }
 
-    #[doc(hidden)]
     pub fn deleted_in_order(&self) -> impl DoubleEndedIterator<Item = TopicId> {
         self.deleted.0.iter().copied()
     }
@@ -193,7 +178,6 @@ impl MetadataImage {
     }
 
     /// Checks feature levels and broker epochs, before a record of the quorum's log is applied.
-    #[doc(hidden)]
     pub fn check_cluster_rules(&self, record: &MetadataRecord) -> Result<(), ApplyError> {
         use ClusterRecord::{DeletedTopic, LatestEpoch};
         match record {

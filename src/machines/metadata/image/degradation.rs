@@ -10,18 +10,15 @@ use crate::metadata::{Degradation, PartitionImage};
 const REMAINING_COUNT_MIN: usize = 2;
 
 impl MetadataImage {
-    #[doc(hidden)]
     pub fn degradation(&self, id: NodeId) -> Option<&Degradation> {
         self.degradations.get(&id)
     }
 
-    #[doc(hidden)]
     pub fn degradations(&self) -> impl Iterator<Item = (NodeId, &Degradation)> {
         self.degradations.iter().map(|(id, it)| (*id, it))
     }
 
     /// Returns whether a broker's replica of this partition is in a degraded log directory.
-    #[doc(hidden)]
     pub fn is_degraded(&self, state: &PartitionImage, id: NodeId) -> bool {
         let degradation = self.degradation(id);
         degradation.is_some_and(|it| it.covers(state.directory_of(id)))
@@ -37,7 +34,6 @@ impl MetadataImage {
 
     /// Returns whether a partition can do without this broker in its ISR, both now and when its
     /// reassignment has ended.
-    #[doc(hidden)]
     pub fn can_spare(&self, of: TopicIdPartition, id: NodeId) -> bool {
         let (Some(state), extra) = (self.partition(of), self.partition_extra(of)) else {
             return false;
@@ -104,7 +100,6 @@ impl MetadataImage {
     }
 
     /// Returns whether a replica leaves the ISR, or may not join it, because it is degraded.
-    #[doc(hidden)]
     pub fn is_left_out(&self, of: TopicIdPartition, id: NodeId) -> bool {
         !self.degradations.is_empty()
             && self

@@ -11,7 +11,6 @@ use crate::metadata::{ConfigResource, ConfigResourceType, MetadataDelta};
 impl MetadataDelta {
     /// Returns what changed from `old` to `new`, without comparing the parts that they share. A
     /// changed `PartitionExtra` or broker state counts; the settings of groups do not.
-    #[doc(hidden)]
     pub fn between(old: &MetadataImage, new: &MetadataImage) -> MetadataDelta {
         let mut delta = MetadataDelta {
             features_changed: old.features != new.features,

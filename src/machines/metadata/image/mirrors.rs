@@ -66,29 +66,24 @@ impl Mirrors {
 
 impl MetadataImage {
     /// Returns all mirrors, by name.
-    #[doc(hidden)]
     pub fn mirrors(&self) -> impl ExactSizeIterator<Item = &MirrorImage> {
         self.mirrors.by_name.values().map(|it| &**it)
     }
 
-    #[doc(hidden)]
     pub fn mirror(&self, name: &str) -> Option<&MirrorImage> {
         self.mirrors.by_name.get(name).map(|it| &**it)
     }
 
     /// Returns `None` for a writable topic, including a promoted one.
-    #[doc(hidden)]
     pub fn mirrored_topic(&self, topic_id: TopicId) -> Option<&MirroredTopic> {
         self.mirrors.topics.get(&topic_id)
     }
 
     /// Returns the mirror that makes a topic read-only.
-    #[doc(hidden)]
     pub fn mirror_of(&self, topic_id: TopicId) -> Option<&MirrorImage> {
         self.mirror(&self.mirrored_topic(topic_id)?.mirror)
     }
 
-    #[doc(hidden)]
     pub fn mirror_has_topic(&self, mirror: &str, topic: &str) -> bool {
         let mirrored = self
             .topic_by_name(topic)
@@ -96,13 +91,11 @@ impl MetadataImage {
         mirrored.is_some_and(|it| &*it.mirror == mirror)
     }
 
-    #[doc(hidden)]
     pub fn mirrored_topics(&self) -> impl Iterator<Item = (TopicId, &MirroredTopic)> {
         self.mirrors.topics.iter().map(|(id, topic)| (*id, topic))
     }
 
     /// Returns a mirror's topics in the order of their IDs.
-    #[doc(hidden)]
     pub fn topics_of_mirror(
         &self,
         name: &str,
@@ -115,7 +108,6 @@ impl MetadataImage {
     }
 
     /// Returns a mirror's partitions in order, each with its topic's name.
-    #[doc(hidden)]
     pub fn partitions_of_mirror(
         &self,
         name: &str,
@@ -132,13 +124,11 @@ impl MetadataImage {
     }
 
     /// Returns the highest leader epoch that a mirror has recorded of its source, or -1.
-    #[doc(hidden)]
     pub fn mirror_source_epoch(&self, name: &str) -> LeaderEpoch {
         self.mirrors.source_epochs.get(name).copied().unwrap_or(-1)
     }
 
     /// Returns the addresses that a mirror has recorded of its source's brokers.
-    #[doc(hidden)]
     pub fn mirror_source_brokers(&self, name: &str) -> &[String] {
         self.mirrors
             .source_brokers
@@ -147,19 +137,16 @@ impl MetadataImage {
     }
 
     /// Returns the ACLs that a mirror has created.
-    #[doc(hidden)]
     pub fn acls_of_mirror(&self, name: &str) -> impl Iterator<Item = &Acl> {
         let own = (self.mirrors.acls.iter()).filter(move |(mirror, _)| &**mirror == name);
         own.map(|(_, acl)| acl)
     }
 
     /// Returns `None` also if the topic was promoted before release 0.5.0 was finalized.
-    #[doc(hidden)]
     pub fn promoted_topic(&self, topic_id: TopicId) -> Option<&PromotedTopic> {
         self.mirrors.promoted.get(&topic_id)
     }
 
-    #[doc(hidden)]
     pub fn producer_reset(&self, of: TopicIdPartition) -> Option<ProducerReset> {
         let topic = self.promoted_topic(of.topic_id)?;
         Some(ProducerReset {
@@ -169,7 +156,6 @@ impl MetadataImage {
     }
 
     /// Returns the commits of promoted mirrors' sources that producers can repeat here.
-    #[doc(hidden)]
     pub fn source_commits(&self) -> impl Iterator<Item = &SourceCommit> {
         self.mirrors.commits.iter()
     }

@@ -38,14 +38,12 @@ fn locations(partition: &PartitionImage) -> impl Iterator<Item = (NodeId, Direct
 
 impl MetadataImage {
     /// Returns the number of replicas that are assigned to a broker.
-    #[doc(hidden)]
     pub fn replica_count(&self, id: NodeId) -> u64 {
         let counts = self.replica_counts.0.range((id, DirectoryId::UNASSIGNED)..);
         counts.take_while(|it| it.0.0 == id).map(|it| it.1).sum()
     }
 
     /// Returns the number of replicas in one log directory of a broker.
-    #[doc(hidden)]
     pub fn replica_count_in(&self, id: NodeId, directory: DirectoryId) -> u64 {
         let count = self.replica_counts.0.get(&(id, directory));
         count.copied().unwrap_or(0)

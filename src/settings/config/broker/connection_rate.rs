@@ -17,7 +17,6 @@ pub(in crate::config) fn listener_key(name: &str) -> Option<&'static Key> {
 impl DynamicBrokerConfig {
     /// Returns the limit on new connections per second of a listener, or without one, of the
     /// broker. `None` means no limit.
-    #[doc(hidden)]
     pub fn connection_rate_max(&self, listener: Option<&str>) -> Option<i32> {
         let rate = match listener {
             Some(listener) => self.listener_rate(listener)?,

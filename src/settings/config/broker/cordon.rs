@@ -31,13 +31,11 @@ pub(in crate::config) fn check(entries: &[String], log_dirs: &[PathBuf]) -> Resu
 
 impl DynamicBrokerConfig {
     /// Checks new entries for this broker.
-    #[doc(hidden)]
     pub fn check_cordoned(&self, entries: &[String]) -> Result<(), String> {
         check(entries, &self.started.log_dirs)
     }
 
     /// Returns whether an entry of `log.dirs` is cordoned.
-    #[doc(hidden)]
     pub fn is_cordoned(&self, log_dir: &Path) -> bool {
         let mut entries = self.settings().list(CORDONED_LOG_DIRS).iter();
         entries.any(|entry| names(entry, log_dir))

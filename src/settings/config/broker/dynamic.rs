@@ -223,7 +223,6 @@ impl DynamicBrokerConfig {
 
     /// Returns a warning for each dynamic setting that has no effect and differs from `before`.
     /// The warnings contain no values.
-    #[doc(hidden)]
     pub fn warnings_since(&self, before: &DynamicBrokerConfig) -> Vec<String> {
         let mut warnings = Vec::new();
         for level in [BrokerLevel::Cluster, BrokerLevel::Node] {

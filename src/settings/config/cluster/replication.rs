@@ -15,7 +15,6 @@ pub struct ReplicationRates {
 }
 
 impl DynamicBrokerConfig {
-    #[doc(hidden)]
     pub fn replication_rates(&self) -> ReplicationRates {
         let rate = |name| match self.settings().number(name) {
             i64::MAX => None,

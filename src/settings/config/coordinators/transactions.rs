@@ -53,7 +53,6 @@ impl TransactionSettings {
 
 impl DynamicBrokerConfig {
     /// Returns the current value of `transaction.partition.verification.enable`.
-    #[doc(hidden)]
     pub fn verifies_transaction_partitions(&self) -> bool {
         self.settings().boolean(VERIFICATION_KEY)
     }

@@ -43,7 +43,6 @@ impl StoreKey {
 
 impl DynamicBrokerConfig {
     /// Returns the store keys that are set for this broker.
-    #[doc(hidden)]
     pub fn store_overrides(&self) -> Overrides {
         let mut overrides = self.overrides(BrokerLevel::Node).clone();
         overrides.retain(|name, _| StoreKey::parse(name).is_some());

@@ -45,7 +45,6 @@ impl ServerTls {
     }
 
     /// Loads the settings of a listener, and blocks while it reads their files.
-    #[doc(hidden)]
     pub fn load(properties: &SecurityProperties) -> Result<ServerTls, SecurityError> {
         let rules = Rules::parse(properties.get(MAPPING_RULES).unwrap_or_default());
         let rules = rules.map_err(|problem| {
@@ -77,7 +76,6 @@ impl ServerTls {
     }
 
     /// Returns the principal of a peer with this verified certificate, or with none.
-    #[doc(hidden)]
     pub fn principal(&self, certificate: Option<&[u8]>) -> Result<String, SecurityError> {
         let Some(certificate) = certificate else {
             return Ok("User:ANONYMOUS".to_owned());
