@@ -56,12 +56,10 @@ pub use mirror::{
 };
 pub use producer_ids::PRODUCER_ID_BLOCK_SIZE;
 pub use request::{
-    AlterConfigs, AlterResource, ConfigChange, ConfigOperation, ControllerRequest,
-    CreatePartitions, CreateTopics, DeleteTopics, GrownTopic, LogsAhead, ManualAssignment,
-    NewTopic, ProducerIdBlock, TopicReference,
-};
-pub use request::{
-    AlterResult, ControllerResponse, CreatePartitionsResult, CreateTopicResult, DeleteTopicResult,
+    AlterConfigs, AlterResource, AlterResult, ConfigChange, ConfigOperation, ControllerRequest,
+    ControllerResponse, CreatePartitions, CreatePartitionsResult, CreateTopicResult, CreateTopics,
+    DeleteTopicResult, DeleteTopics, GrownTopic, LogsAhead, ManualAssignment, NewTopic,
+    ProducerIdBlock, TopicReference,
 };
 pub use security::{
     SECURITY_CHANGES_MAX, SECURITY_CHANGES_SIZE_MAX, SECURITY_NAME_SIZE_MAX, SecurityRequest,

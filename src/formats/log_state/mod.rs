@@ -47,21 +47,17 @@ pub use checkpoint_text::{
 };
 pub use error::FormatError;
 pub use first_quorum::FirstQuorum;
-pub use format_version::CLUSTER_METADATA_TOPIC;
-pub use format_version::SINGLE_NODE_FORMAT_VERSION;
 pub use format_version::{
-    CLUSTER_FORMAT_VERSION, data_format_version, first_release, has_journal, journal_folder,
+    CLUSTER_FORMAT_VERSION, CLUSTER_METADATA_TOPIC, FORMAT_VERSION, SINGLE_NODE_FORMAT_VERSION,
+    data_format_version, first_release, format_version, has_journal, journal_folder,
     writing_release,
 };
-pub use format_version::{FORMAT_VERSION, format_version};
 pub use index_entry::{AbortedTransaction, OffsetIndexEntry, TimeIndexEntry};
 pub use leader_epoch_cache::{EpochEntry, LeaderEpochCache};
-pub use manifest::BatchDigest;
-pub use manifest::SegmentManifest;
+pub use manifest::{BatchDigest, SegmentManifest};
 pub use producer_entry::{BatchMetadata, ProducerEntry};
 pub use producer_reset::ProducerReset;
-pub use producer_state::SequenceVerdict;
-pub use producer_state::{ProducerBatch, ProducerState, SNAPSHOT_SIZE_MAX};
+pub use producer_state::{ProducerBatch, ProducerState, SNAPSHOT_SIZE_MAX, SequenceVerdict};
 pub use recovery_checkpoint::{FoundCheckpoints, RecoveryCheckpoint};
 pub use state::LogState;
 pub use transaction_status::TransactionStatus;

@@ -159,12 +159,6 @@ impl RecoveryCheckpoint {
         Ok((checkpoint, JournalLink::decode(payload.0)))
     }
 
-    /// The version of a slot that a newer release wrote, if there is one. The result of
-    /// [`RecoveryCheckpoint::newest`] is then out of date.
-    pub fn newer_version(file: &[u8]) -> Option<i64> {
-        FoundCheckpoints::of(file).newer_version
-    }
-
     /// The newest checkpoint of a whole file (two slots of equal size) and the slot it is in;
     /// `None` when neither is valid.
     pub fn newest(file: &[u8]) -> Option<(RecoveryCheckpoint, usize)> {
@@ -180,7 +174,7 @@ pub struct FoundCheckpoints {
     pub newest: Option<(RecoveryCheckpoint, usize)>,
     /// The journal link of the newest checkpoint.
     pub link: JournalLink,
-    /// See [`RecoveryCheckpoint::newer_version`].
+    /// The version of a slot that a newer release wrote. `newest` is then out of date.
     pub newer_version: Option<i64>,
     /// A slot was written but is unreadable, after a power loss during a checkpoint or through
     /// corruption. The checkpoint that was found may then not be the newest.

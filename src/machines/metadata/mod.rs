@@ -38,11 +38,12 @@ pub use cluster_record::{
     BrokerState, BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, ClusterRecord, Degradation,
     PartitionExtra,
 };
-pub use codec::RecordError;
-pub use codec::{encode_entry, may_hold_scram_keys, split_entry};
+pub use codec::{RecordError, encode_entry, may_hold_scram_keys, split_entry};
 pub use delta::MetadataDelta;
-pub use image::{ApplyError, BrokerImage, MetadataImage, PartitionImage, TopicImage};
-pub use image::{DEFAULT_FACTOR_KEY, MIN_ISR_KEY, default_min_isr};
+pub use image::{
+    ApplyError, BrokerImage, DEFAULT_FACTOR_KEY, MIN_ISR_KEY, MetadataImage, PartitionImage,
+    TopicImage, default_min_isr,
+};
 pub use mirror::{
     MirrorImage, MirrorRecord, MirroredTopic, PromotedTopic, TopicSelection, can_be_mirrored,
     mirror_pattern,
@@ -57,9 +58,8 @@ pub use security::{
     CLIENT_ID_ENTITY, ClientQuotas, DelegationToken, EntityName, IP_ENTITY, QuotaEntity, QuotaKind,
     QuotaLimit, ResolvedQuota, SecurityRecord, SecurityState, USER_ENTITY, canonical_address,
 };
-pub use topic_name::SHARE_GROUP_STATE_TOPIC;
 pub use topic_name::{
-    CLUSTER_METADATA_TOPIC, GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC, collision_key,
-    is_internal_topic, validate_topic_name,
+    CLUSTER_METADATA_TOPIC, GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
+    collision_key, is_internal_topic, validate_topic_name,
 };
 pub use topic_page::{CursorError, PagedTopic, TopicCursor, TopicPage};

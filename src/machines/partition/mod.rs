@@ -38,16 +38,15 @@ mod transaction_gate;
 mod tests;
 
 pub use delay::Delay;
-pub use event::{Acks, BatchSummary, Event, LeaderPolicy, Progress, Ticket};
-pub use event::{LeaderEffect, ProduceResult};
+pub use event::{
+    Acks, BatchSummary, Event, LeaderEffect, LeaderPolicy, ProduceResult, Progress, Ticket,
+};
 pub use follower::{Follower, truncation_point};
 pub use gaps::{LogPosition, may_have_expired};
 pub use isr::{Assignment, FollowerFetch, JOIN_TIME_MAX};
 pub use lag::{CopiedRange, FollowerLag};
 pub use lanes::{LaneViolation, Lanes, SendPermit};
-pub use leader::Uncommitted;
-pub use leader::{Isolation, Leader};
-pub use list_offsets::OffsetPlan;
-pub use list_offsets::OffsetSpec;
+pub use leader::{Isolation, Leader, Uncommitted};
+pub use list_offsets::{OffsetPlan, OffsetSpec};
 pub use mirror::{CopyFault, CopyStep, GapPolicy, MirrorCursor, SourceFetch};
 pub use transaction_gate::{Admission, TransactionGate, Verdict};

@@ -51,8 +51,7 @@ mod topic;
 mod value;
 
 pub use broker::cordon::CORDONED_LOG_DIRS;
-pub use broker::dynamic::alterable_broker_key;
-pub use broker::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
+pub use broker::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides, alterable_broker_key};
 pub use broker::fetch_path::FetchPath;
 pub use broker::io_budgets::{FULL_BUDGET_SHARDS_MAX, IoBudgets};
 pub use broker::io_driver::IoDriver;
@@ -60,12 +59,11 @@ pub use broker::listener::{HostPort, Listener};
 pub use broker::memory::{MemoryBudget, SharedBudget};
 pub use broker::shard_cpus::ShardCpus;
 pub use broker::{BrokerConfig, MetricsListener};
-pub use cluster::ClusterConfig;
-pub use cluster::QuorumVoter;
 pub use cluster::balance::{BalanceMode, BalanceSettings};
 pub use cluster::degradation::DegradationSettings;
 pub use cluster::initial_voters::{InitialVoter, InitialVoters, VOTER_COUNT_MAX};
 pub use cluster::replication::{ReplicationRates, Throttled, allows_unclean_election};
+pub use cluster::{ClusterConfig, QuorumVoter};
 pub use coordinators::group_overrides;
 pub use coordinators::groups::{GroupSettings, ServerAssignor};
 pub use coordinators::share::{
@@ -94,7 +92,6 @@ pub use tiering::{
     STORE_URL, StoreLocation, StoreSettings, TieringConfig, check_tiering, disable_count,
     is_tiered,
 };
-pub use topic::TopicConfig;
 pub use topic::compaction::{CleanerConfig, CompactionConfig};
-pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType};
+pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType, TopicConfig};
 pub use value::{Secret, VALUE_SIZE_MAX, Value};

@@ -9,9 +9,9 @@ use std::path::Path;
 
 use ringlog_base::batch::DECOMPRESSED_SIZE_MAX;
 use ringlog_formats::log_state::{
-    AbortedTransaction, LeaderEpochCache, MetaProperties, OffsetIndexEntry, ProducerState,
-    RecoveryCheckpoint, TimeIndexEntry, decode_offsets, decode_partition_metadata, encode_offsets,
-    encode_partition_metadata, format_version,
+    AbortedTransaction, FoundCheckpoints, LeaderEpochCache, MetaProperties, OffsetIndexEntry,
+    ProducerState, RecoveryCheckpoint, TimeIndexEntry, decode_offsets, decode_partition_metadata,
+    encode_offsets, encode_partition_metadata, format_version,
 };
 use ringlog_machines::metadata::kraft::KraftImage;
 use ringlog_machines::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
@@ -90,7 +90,7 @@ fn checkpoint(bytes: &mut [u8], is_sealed: bool) {
 fn checkpoint_file(bytes: &[u8]) {
     let newest = RecoveryCheckpoint::newest(bytes);
     assert!(newest.is_none_or(|(_, slot)| slot < 2));
-    let _ = RecoveryCheckpoint::newer_version(bytes);
+    let _ = FoundCheckpoints::of(bytes).newer_version;
     let file = InMemory(bytes.to_vec());
     if let Ok(Some(end)) = written_at_most(&file, 0) {
         let place = mark_place(bytes.len() as u64).expect("a mark has a place");

@@ -83,13 +83,13 @@ fn a_slot_of_a_newer_release_is_told() {
         bytes
     };
     let mut file = [slot(1), slot(2)].concat();
-    assert_eq!(RecoveryCheckpoint::newer_version(&file), None);
+    assert_eq!(FoundCheckpoints::of(&file).newer_version, None);
     file[4096 + 9] = 4;
-    assert_eq!(RecoveryCheckpoint::newer_version(&file), None, "damaged");
+    assert_eq!(FoundCheckpoints::of(&file).newer_version, None, "damaged");
     file[4096 + 11] = !4;
-    assert_eq!(RecoveryCheckpoint::newer_version(&file), Some(4));
+    assert_eq!(FoundCheckpoints::of(&file).newer_version, Some(4));
     file[4096 + 10..4096 + 12].fill(0);
-    assert_eq!(RecoveryCheckpoint::newer_version(&file), Some(4));
+    assert_eq!(FoundCheckpoints::of(&file).newer_version, Some(4));
 }
 
 #[test]

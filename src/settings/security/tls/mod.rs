@@ -33,9 +33,8 @@ mod subject;
 mod tests;
 mod verify;
 
-pub use client::ClientTls;
-pub use client::client_config;
 pub(crate) use client::trusted_certificates;
+pub use client::{ClientTls, client_config};
 pub(crate) use fuzzing::fuzz;
 pub(crate) use rehearsal::{Explain, why_not_self_compatible};
 pub use server::ServerTls;
