@@ -5,6 +5,18 @@ const ROOT: &str = "ringlog";
 /// Paths within a crate, and what they are called in targets. The first match counts.
 const RENAMED: &[(&str, &str)] = &[
     ("::log::recovery::log_end", "::log::recovery::judgement"),
+    ("::server::close_reason", "::server::dispatch"),
+    (
+        "::server::connections::transfer",
+        "::server::moves::transfer",
+    ),
+    (
+        "::server::node::missing_authorizer",
+        "::server::missing_authorizer",
+    ),
+    ("::server::process::limits", "::server::host_limits"),
+    ("::server::security::handshakes", "::server::handshakes"),
+    ("::server::security::loader", "::server::security"),
     ("::shard::assembly", "::shard::startup"),
     ("::shard::kernel::lifecycle", "::shard::startup::lifecycle"),
     ("::shard::kernel::links", "::shard::transactions::links"),

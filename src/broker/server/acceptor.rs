@@ -12,8 +12,8 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_runtime::io::{Accepted, Listener, Notify, Reactor, Semaphore, Watchdog};
 
-use super::connections::ConnectionCounts;
-use super::descriptor_share::DescriptorShare;
+use super::listeners::connection_counts::ConnectionCounts;
+use super::listeners::descriptor_share::DescriptorShare;
 use super::quotas::{ConnectionRate, QuotaBuckets};
 use crate::shard::{Incoming, Shard};
 

@@ -10,16 +10,20 @@
 //! - If deferred records are truncated, or their files are removed, the frame cannot be completed
 //!   and the connection is closed.
 
+pub(super) mod metadata_listings;
+
 use std::collections::VecDeque;
+use std::pin::Pin;
 
 use bytes::Bytes;
 use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE, FramePiece, throttle_time_position};
 use ringlog_base::types::KafkaErrorCode;
 
-use super::dispatch::CloseReason;
-use super::node::Node;
-use super::response_memory::{Reservation, WINDOW_SIZE_MAX, WINDOW_SIZE_MIN};
-use crate::shard::{DeferredRange, DeferredRecords, RangeChunk, RangeQuery, ResidentRecords};
+use super::close_reason::CloseReason;
+use super::response_memory::{Reservation, ResponseMemory, WINDOW_SIZE_MAX, WINDOW_SIZE_MIN};
+use crate::shard::{
+    DeferredRange, DeferredRecords, RangeChunk, RangeQuery, ResidentRecords, Shard,
+};
 
 /// A part of a response.
 enum Piece {
@@ -169,7 +173,11 @@ impl Answer {
     }
 
     /// Takes the next window to send, or returns `None` at the end.
-    pub(super) async fn next_window(&mut self, node: &Node) -> Result<Option<Window>, CloseReason> {
+    pub(super) async fn next_window(
+        &mut self,
+        shard: &Shard,
+        budget: &ResponseMemory,
+    ) -> Result<Option<Window>, CloseReason> {
         if self.pieces.is_empty() {
             return Ok(None);
         }
@@ -189,13 +197,17 @@ impl Answer {
                 _memory: std::mem::take(&mut self.memory),
             }));
         }
-        self.read_window(node).await.map(Some)
+        self.read_window(shard, budget).await.map(Some)
     }
 
     /// Reads the ranges at the front, as far as there is memory.
-    async fn read_window(&mut self, node: &Node) -> Result<Window, CloseReason> {
-        let wanted = (node.response_memory).allowed(self.window_size(node), self.is_for_follower);
-        let mut memory = node.response_memory.reserve(wanted);
+    async fn read_window(
+        &mut self,
+        shard: &Shard,
+        budget: &ResponseMemory,
+    ) -> Result<Window, CloseReason> {
+        let wanted = budget.allowed(self.window_size(budget), self.is_for_follower);
+        let mut memory = budget.reserve(wanted);
         let mut left = memory.size().max(WINDOW_SIZE_MIN);
         let (mut queries, mut pending) = (Vec::new(), Vec::new());
         let mut fits = |piece: &mut Piece| match *piece {
@@ -203,9 +215,7 @@ impl Answer {
             Piece::File(_) => false,
             Piece::Range(range) => {
                 let wanted = range.size.min(left);
-                let read = node
-                    .response_memory
-                    .begin_read(&node.shard, range.partition, wanted);
+                let read = budget.begin_read(shard, range.partition, wanted);
                 // Only the first range may be split: reading part of a batch costs a copy.
                 if read.size() < range.size && !queries.is_empty() {
                     return false;
@@ -223,7 +233,7 @@ impl Answer {
         };
         let slots = std::iter::from_fn(|| self.pieces.pop_front_if(&mut fits)).collect();
         memory.resize(pending.iter().map(Reservation::size).sum());
-        let reads = node.shard.read_ranges(queries).await;
+        let reads = shard.read_ranges(queries).await;
         let pieces = self.fill(slots, reads.ok_or(CloseReason::Stopping)?)?;
         memory.resize(pieces.iter().map(Bytes::len).sum());
         Ok(Window {
@@ -234,12 +244,12 @@ impl Answer {
     }
 
     /// Returns the preferred size of the next window, in bytes.
-    fn window_size(&self, node: &Node) -> usize {
+    fn window_size(&self, budget: &ResponseMemory) -> usize {
         let preferred_size = match self.pieces.front() {
             Some(Piece::Range(deferred)) => deferred.preferred_size,
             _ => 0,
         };
-        preferred_size.clamp(WINDOW_SIZE_MAX, node.response_memory.batch_size_max())
+        preferred_size.clamp(WINDOW_SIZE_MAX, budget.batch_size_max())
     }
 
     fn take_ready(&mut self) -> Vec<Bytes> {
@@ -302,4 +312,15 @@ impl Window {
         let file_size = self.file.as_ref().map_or(0, |it| it.records.slice.size());
         self.pieces.iter().map(Bytes::len).sum::<usize>() + file_size
     }
+}
+
+/// Produces the response to a request. It runs after all earlier responses of the connection.
+///
+/// **Invariant:** a large response is built in this future, not earlier. Otherwise a client that
+/// sends requests and reads nothing could keep a hundred of them in memory.
+pub(super) type ReplyFuture = Pin<Box<dyn Future<Output = Result<Answer, CloseReason>>>>;
+
+/// Wraps a response that is already complete.
+pub(super) fn ready(answer: impl Into<Answer>) -> ReplyFuture {
+    Box::pin(std::future::ready(Ok(answer.into())))
 }

@@ -14,9 +14,6 @@ use ringlog_settings::security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::authorization::Resource;
-use super::dispatch::Call;
-
 const FILE_KEY: &str = "audit.log.file";
 const THREAD_NAME: &str = "audit";
 
@@ -64,6 +61,30 @@ struct Entry<'a> {
     outcome: Option<String>,
     #[serde(skip_serializing_if = "Value::is_null")]
     details: Value,
+}
+
+/// A client's request for a resource.
+pub(super) struct Access<'a> {
+    pub(super) principal: &'a str,
+    pub(super) address: IpAddr,
+    pub(super) client_id: Option<&'a str>,
+    pub(super) api: &'static str,
+    pub(super) resource_type: ResourceType,
+    pub(super) resource: &'a str,
+}
+
+impl<'a> Access<'a> {
+    fn entry(self) -> Entry<'a> {
+        Entry {
+            principal: Some(bounded(self.principal)),
+            address: Some(self.address),
+            client_id: self.client_id.map(bounded),
+            api: Some(self.api),
+            resource_type: Some(self.resource_type.name()),
+            resource: Some(bounded(self.resource)),
+            ..Entry::default()
+        }
+    }
 }
 
 #[derive(Default)]
@@ -130,6 +151,41 @@ impl Audit {
     }
 
     /// Calls `entry` only if the entry is within its rate.
+    pub(super) fn denied(&self, now: Timestamp, access: Access<'_>, operation: AclOperation) {
+        self.record(now, Kind::Denial, || Entry {
+            operation: Some(operation.name()),
+            ..access.entry()
+        });
+    }
+
+    /// Records an administrative change with its error code. An authorization failure is skipped,
+    /// because its denial is recorded.
+    pub(super) fn changed(
+        &self,
+        now: Timestamp,
+        access: Access<'_>,
+        error_code: i16,
+        details: impl FnOnce() -> Value,
+    ) {
+        let kind = match KafkaErrorCode::error_of(error_code) {
+            None => Kind::Change,
+            Some(
+                KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED
+                | KafkaErrorCode::GROUP_AUTHORIZATION_FAILED
+                | KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            ) => return,
+            Some(_) => Kind::FailedChange,
+        };
+        self.record(now, kind, || Entry {
+            outcome: Some(match error_code {
+                0 => "OK".to_owned(),
+                code => error_name(code),
+            }),
+            details: details(),
+            ..access.entry()
+        });
+    }
+
     fn record<'a>(&self, now: Timestamp, kind: Kind, entry: impl FnOnce() -> Entry<'a>) {
         let Some(log) = self.0.as_ref().filter(|log| log.admit(now, kind)) else {
             return;
@@ -216,57 +272,6 @@ fn truncate(value: &mut Value) {
             values.iter_mut().for_each(truncate);
         }
         _ => {}
-    }
-}
-
-impl Call {
-    fn audit_entry<'a>(&'a self, resource: Resource<'a>) -> Entry<'a> {
-        let (resource_type, name) = resource.parts();
-        Entry {
-            principal: Some(bounded(self.session.principal())),
-            address: Some(self.peer_ip()),
-            client_id: self.header.client_id.as_deref().map(bounded),
-            api: Some(self.header.api_key.name()),
-            resource_type: Some(resource_type.name()),
-            resource: Some(bounded(name)),
-            ..Entry::default()
-        }
-    }
-
-    pub(super) fn audit_denial(&self, operation: AclOperation, resource: Resource<'_>) {
-        let now = self.node.reactor.wall_clock();
-        self.node.audit.record(now, Kind::Denial, || Entry {
-            operation: Some(operation.name()),
-            ..self.audit_entry(resource)
-        });
-    }
-
-    /// Records an administrative change with its error code. An authorization failure is skipped,
-    /// because its denial is recorded. `details` must return no secrets.
-    pub(super) fn audit_change(
-        &self,
-        resource: Resource<'_>,
-        error_code: i16,
-        details: impl FnOnce() -> Value,
-    ) {
-        let kind = match KafkaErrorCode::error_of(error_code) {
-            None => Kind::Change,
-            Some(
-                KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED
-                | KafkaErrorCode::GROUP_AUTHORIZATION_FAILED
-                | KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
-            ) => return,
-            Some(_) => Kind::FailedChange,
-        };
-        let now = self.node.reactor.wall_clock();
-        self.node.audit.record(now, kind, || Entry {
-            outcome: Some(match error_code {
-                0 => "OK".to_owned(),
-                code => error_name(code),
-            }),
-            details: details(),
-            ..self.audit_entry(resource)
-        });
     }
 }
 

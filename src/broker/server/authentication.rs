@@ -10,53 +10,18 @@ use bytes::Bytes;
 use futures_lite::future;
 use ringlog_base::metrics::ShardCounter;
 use ringlog_control::quorum::KafkaClient;
-use ringlog_runtime::io::{Priority, Semaphore, Stream, timed};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_runtime::io::{Priority, Stream, timed};
 use ringlog_settings::security::listener::ListenerSecurity;
 use ringlog_settings::security::sasl::{Rejection, ServerExchange, Step};
 
-use super::answer::Answer;
-use super::dispatch::{CloseReason, ReplyFuture, ready};
-use super::handshakes::Handshakes;
+use super::answer::{Answer, ReplyFuture, ready};
+use super::close_reason::CloseReason;
 use super::node::Node;
-use super::origin::Origins;
-use super::request_memory::RequestMemory;
 use super::session::{Phase, Session};
 use crate::profile::Run;
 
-/// Bytes of each shard for large SASL tokens that are arriving.
-const TOKEN_MEMORY_SIZE: usize = 8 << 20;
-
 /// Longer lifetimes are shortened to this, so that no deadline overflows.
 const SESSION_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
-
-/// A shard's listeners, and what it grants to clients that have not authenticated.
-pub(super) struct Gate {
-    listeners: Vec<Arc<ListenerSecurity>>,
-    origins: Origins,
-    handshakes: Rc<Handshakes>,
-    pub(super) memory: RequestMemory,
-    /// One step at a time runs beside the shard, which leaves the other threads to its files.
-    blocking_steps: Semaphore,
-}
-
-impl Gate {
-    pub(super) fn new(
-        config: &BrokerConfig,
-        listeners: &[Arc<ListenerSecurity>],
-        handshakes: Rc<Handshakes>,
-    ) -> Gate {
-        let size_max = listeners.iter().map(|it| it.token_size_max).max();
-        let size_max = size_max.unwrap_or(0);
-        Gate {
-            listeners: listeners.to_vec(),
-            origins: Origins::new(config),
-            handshakes,
-            memory: RequestMemory::new(TOKEN_MEMORY_SIZE.max(2 * size_max), size_max),
-            blocking_steps: Semaphore::new(1),
-        }
-    }
-}
 
 /// Runs the TLS handshake if the listener has one. `None` if the connection has ended.
 pub(super) async fn open_session(
@@ -89,7 +54,7 @@ pub(super) async fn open_session(
         charge,
     ));
     let stopping = async {
-        node.connections.stopping().await;
+        node.stopping().await;
         None
     };
     let interrupted = future::or(handshake.dropped(), stopping);
@@ -304,7 +269,7 @@ fn accept(
 pub(super) fn delayed(node: &Rc<Node>, session: &Session, answer: Answer) -> ReplyFuture {
     let (node, delay) = (Rc::clone(node), session.security.failure_delay);
     Box::pin(async move {
-        future::or(node.reactor.sleep(delay), node.connections.stopping()).await;
+        future::or(node.reactor.sleep(delay), node.stopping()).await;
         Ok(answer)
     })
 }

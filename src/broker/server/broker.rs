@@ -1,6 +1,5 @@
 //! Runs a broker on this machine, with one thread per core.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
@@ -8,13 +7,13 @@ use ringlog_base::metrics::{ProcessLimits, Snapshot};
 use ringlog_runtime::io::{self, ReactorOptions, SendCall, StopSignal};
 use ringlog_settings::config::{BrokerConfig, FetchPath, IoDriver, MemoryBudget};
 
-use super::cpu_layout::CpuLayout;
-use super::host_limits::adapt_to_sandbox;
+use super::monitor::profiling::stopping;
 use super::monitor::{EmbeddedCall, SnapshotRequests};
-use super::profiling::stopping;
-use super::shard_body::{BrokerPlan, run_shard};
+use super::process::cpu_layout::CpuLayout;
+use super::process::limits::{adapt_to_sandbox, thread_demand};
+use super::shard_body::{BrokerInfo, BrokerPlan, run_shard};
 use crate::profile::{Profile, ProfileError, WindowId};
-use crate::shard::{LogDirState, ShardError, StartupProgress};
+use crate::shard::{ShardError, StartupProgress};
 
 /// The time limit for collecting the shards' metrics, which normally takes a few milliseconds.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(5);
@@ -32,26 +31,6 @@ pub enum StartError {
     /// A shard ended before the broker was ready.
     #[error("a shard stopped unexpectedly: {0}")]
     Ended(String),
-}
-
-/// Information about a started broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct BrokerInfo {
-    /// The address that the first listener is bound to, with the actual port.
-    pub address: SocketAddr,
-    /// All listeners, by name.
-    pub listeners: Vec<(String, SocketAddr)>,
-    pub cluster_id: String,
-    pub shard_count: usize,
-    pub partition_count: usize,
-    /// The address of the broker's monitoring pages, if it serves them.
-    pub metrics_address: Option<SocketAddr>,
-    /// In the order of `log.dirs`.
-    pub log_dirs: Vec<LogDirState>,
-    /// Lines to show the operator at startup, about the file system, its journal and the write
-    /// cache.
-    pub disk: Vec<String>,
 }
 
 /// A running broker. It runs until [`Broker::stop`], even if this handle is dropped.
@@ -215,16 +194,6 @@ fn send_call(config: &BrokerConfig) -> Option<SendCall> {
         FetchPath::Splice => Some(SendCall::Splice),
         FetchPath::Direct => None,
         _ => Some(SendCall::Sendfile),
-    }
-}
-
-pub(super) fn thread_demand(config: &BrokerConfig, shard_count: usize) -> io::ThreadDemand {
-    let store = config.store_settings();
-    let of_store = store.map(|it| it.reader_threads + it.copier_threads + it.metadata_threads);
-    io::ThreadDemand {
-        shard_count,
-        directory_count: config.log_dirs.len(),
-        store_thread_count: of_store.unwrap_or(0),
     }
 }
 

@@ -7,7 +7,7 @@
 //!   the queue between reader and writer keeps responses in order.
 //! - Memory for a frame is reserved from the shard's budget before the frame is read, and memory
 //!   for its response before it is handled. The excess is released when the response is ready, and
-//!   the rest when it has been sent. [`super::unsent_responses`] limits responses that are larger.
+//!   the rest when it has been sent. `UnsentResponses` limits responses that are larger.
 //! - While other connections wait for memory, one that holds much of it must make progress: its
 //!   request must arrive fast enough to meet its deadline, its long polls end, and its client must
 //!   read responses at the same rate.
@@ -15,6 +15,7 @@
 //!   are cancelled, because a hung disk would otherwise keep every connection of a reconnecting
 //!   client open. Requests that have begun to change state continue.
 
+pub(super) mod departure;
 mod writer;
 
 use std::cell::{Cell, RefCell};
@@ -32,19 +33,25 @@ use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{Closer, Notify, Reader, SentBytes, Writer};
 use ringlog_settings::security::sasl::StoredLogin;
 
+use self::departure::{Departure, Move, next_move, wait_to_leave};
 use self::writer::send_replies;
+use super::answer::ReplyFuture;
 use super::authentication::paced;
+use super::call::SharedClock;
+use super::close_reason::CloseReason;
 use super::connection_memory::{ConnectionMemory, RequestCharge};
-use super::connections::REAP_INTERVAL;
-use super::dispatch::{self, Arrival, CloseReason, Dispatched, ReplyFuture, SharedClock};
-use super::follower_memory::FOLLOWER_HEAD_SIZE;
+use super::dispatch::{self, Arrival, Dispatched};
 use super::frame_buffer::{Destination, Frame, FrameBuffer};
-use super::moves::{self, Affinity, Departure, Move, Weight};
+use super::moves::{Affinity, Weight};
 use super::node::Node;
 use super::replication_stream;
+use super::request_memory::followers::FOLLOWER_HEAD_SIZE;
 use super::request_memory::{Part, RequestMemory, RequestPermit};
 use super::session::{GREETING_SIZE_MAX, Phase, Session};
 use crate::profile::Client;
+
+/// How often the reaper checks the connections.
+pub(super) const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most requests of one connection that were read and still await their response.
 const REQUESTS_IN_FLIGHT_MAX: usize = 128;
@@ -421,7 +428,7 @@ impl ConnectionState {
             self.client_gone.notify_all();
         }
         if let Err(reason) = end {
-            reason.log(node, self.peer);
+            reason.log(self.peer, &node.reactor, &node.probe_warnings);
             if reason.is_malformed() {
                 let metrics = node.shard.metrics();
                 metrics.count_one(ShardCounter::RequestsMalformed);
@@ -439,10 +446,12 @@ fn arrival_time_max(size: usize) -> Duration {
     REQUEST_ARRIVAL_TIME_MAX + Duration::from_secs(size as u64) / REQUEST_RATE_MIN
 }
 
-/// Serves a connection until it ends, or returns it when it is ready to move.
-pub(super) async fn serve_session(
+/// Serves a connection until it ends, or returns it when it is ready to move. The result of
+/// `register` is dropped when the last response has been sent.
+pub(super) async fn serve_session<R>(
     node: Rc<Node>,
     connection: Connection,
+    register: impl FnOnce(Rc<ConnectionState>) -> R,
 ) -> Option<Box<Departure>> {
     let (mut reader, writer, closer) = connection.halves;
     let mut frames = connection.frames;
@@ -457,7 +466,7 @@ pub(super) async fn serve_session(
     if node.shard.recorder().is_enabled() {
         reader.track_arrivals();
     }
-    let registration = node.connections.register(Rc::clone(&state));
+    let registration = register(Rc::clone(&state));
     state.login.replace(connection.login);
     state.close_if_revoked(&node);
     let metrics = node.shard.metrics();
@@ -471,7 +480,7 @@ pub(super) async fn serve_session(
     node.shard
         .take_subscription(state.session.subscription_id.take());
     // A shutdown must not count as a failed delivery. The next leader starts without locks.
-    if !node.connections.is_stopping() {
+    if !node.is_stopping() {
         node.shard
             .close_share_sessions(&state.session.share_connection);
     }
@@ -516,8 +525,8 @@ async fn read_requests(
 ) -> Result<Option<Move>, CloseReason> {
     loop {
         state.room_for_request(node).await;
-        if let Some(planned) = moves::next_move(node, state, frames)
-            && Box::pin(moves::wait_to_leave(node, state, planned, frames, reader)).await?
+        if let Some(planned) = next_move(node, state, frames)
+            && Box::pin(wait_to_leave(node, state, planned, frames, reader)).await?
         {
             return Ok(Some(planned));
         }

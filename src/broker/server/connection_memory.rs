@@ -10,7 +10,7 @@ use ringlog_runtime::io::Notify;
 
 use super::node::Node;
 use super::request_memory::{PARTS, RequestMemory, RequestPermit};
-use super::unsent_responses::{ResponseClass, UnsentResponses};
+use super::response_memory::unsent::{ResponseClass, UnsentResponses};
 
 /// Bytes that a connection holds of one memory, by part.
 #[derive(Default)]

@@ -1,103 +1,32 @@
-//! Counts, reaps and drains the connections of one shard.
+//! Serves, reaps and drains the connections of one shard.
+
+pub(super) mod controller_listener;
+pub(super) mod transfer;
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_lite::future;
 use ringlog_base::metrics::{Baseline, ConnectionActivity, ShardCounter};
-use ringlog_runtime::io::{Notify, Reactor};
+use ringlog_runtime::io::Notify;
 
-use super::connection::{ConnectionState, Overdue};
-use super::dispatch::ProbeWarnings;
-use super::moves;
+use super::connection::departure::Departure;
+use super::connection::{Connection, ConnectionState, Overdue, REAP_INTERVAL, serve_session};
 use super::node::Node;
-use super::peer_allowance::PeerAllowance;
 use super::request_memory::{RequestMemory, SMALL_REQUEST_SIZE_MAX};
 use crate::shard::ConnectionSample;
 
-/// How often the reaper checks the connections.
-pub(super) const REAP_INTERVAL: Duration = Duration::from_secs(1);
-
 /// How often the connections are checked while their unsent responses exceed the limit.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
-
-/// No connection moves to a shard that has this many more than the mean.
-const MOVED_ABOVE_MEAN_MAX: usize = 4;
 
 /// Under memory pressure, connections that hold at most this many bytes keep their long polls and
 /// may read slowly, because only tens of thousands of them exhaust a shard's budget. The exemption
 /// ends if their memory is all that a waiting request lacks.
 const NEGLIGIBLE_SIZE_MAX: usize = 4 << 10;
-
-/// Connection counts per shard and per address. The acceptors use them to choose the least loaded
-/// shard and to enforce the per-address limit.
-#[derive(Clone)]
-pub(super) struct ConnectionCounts {
-    counts: Arc<[AtomicUsize]>,
-    by_ip: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
-    pub(super) peers: PeerAllowance,
-}
-
-impl ConnectionCounts {
-    pub(super) fn new(shard_count: usize, peers: PeerAllowance) -> ConnectionCounts {
-        ConnectionCounts {
-            counts: (0..shard_count).map(|_| AtomicUsize::new(0)).collect(),
-            by_ip: Arc::default(),
-            peers,
-        }
-    }
-
-    pub(super) fn total(&self) -> usize {
-        self.counts
-            .iter()
-            .map(|count| count.load(Ordering::Relaxed))
-            .sum()
-    }
-
-    /// Counts a new connection on the first shard with the fewest, and returns that shard. Returns
-    /// `None` if the address has reached its limit.
-    pub(super) fn add(&self, listener: usize, ip: IpAddr, of_ip_max: usize) -> Option<usize> {
-        let mut by_ip = self.by_ip.lock().expect("no panic under this lock");
-        let of_ip = by_ip.get(&ip).copied().unwrap_or(0);
-        if of_ip >= of_ip_max {
-            return None;
-        }
-        by_ip.insert(ip, of_ip + 1);
-        self.peers.add(listener, ip);
-        let counts = self.counts.iter();
-        let loads = counts.map(|count| count.load(Ordering::Relaxed));
-        let least = loads.enumerate().min_by_key(|&(_, count)| count);
-        let shard = least.map_or(0, |(shard, _)| shard);
-        self.counts[shard].fetch_add(1, Ordering::Relaxed);
-        Some(shard)
-    }
-
-    /// Whether a connection may move to `shard`: producers of one partition must not crowd a core.
-    pub(super) fn has_room(&self, shard: usize) -> bool {
-        let mean = self.total().div_ceil(self.counts.len());
-        self.counts[shard].load(Ordering::Relaxed) < mean + MOVED_ABOVE_MEAN_MAX
-    }
-
-    pub(super) fn moved(&self, from: usize, to: usize) {
-        self.counts[to].fetch_add(1, Ordering::Relaxed);
-        self.counts[from].fetch_sub(1, Ordering::Relaxed);
-    }
-
-    pub(super) fn remove(&self, listener: usize, ip: IpAddr, shard: usize) {
-        self.peers.remove(listener, ip);
-        self.counts[shard].fetch_sub(1, Ordering::Relaxed);
-        let mut by_ip = self.by_ip.lock().expect("no panic under this lock");
-        match by_ip.get(&ip) {
-            Some(1) | None => by_ip.remove(&ip),
-            Some(&count) => by_ip.insert(ip, count - 1),
-        };
-    }
-}
 
 /// The connections that one shard serves.
 #[derive(Clone)]
@@ -108,14 +37,11 @@ pub(super) struct Connections {
 struct Inner {
     next: Cell<u64>,
     open: RefCell<BTreeMap<u64, Rc<ConnectionState>>>,
-    draining: Cell<bool>,
-    drain_begun: Notify,
     changed: Notify,
-    probe_warnings: ProbeWarnings,
 }
 
 /// Membership in [`Connections`], given up when dropped.
-pub(super) struct Registration {
+struct Registration {
     inner: Rc<Inner>,
     number: u64,
 }
@@ -126,22 +52,26 @@ impl Connections {
             inner: Rc::new(Inner {
                 next: Cell::new(0),
                 open: RefCell::new(BTreeMap::new()),
-                draining: Cell::new(false),
-                drain_begun: Notify::new(),
                 changed: Notify::new(),
-                probe_warnings: ProbeWarnings::default(),
             }),
         }
     }
 
-    pub(super) fn probe_warnings(&self) -> &ProbeWarnings {
-        &self.inner.probe_warnings
+    /// Serves a connection until it ends, or yields it when it is ready to move.
+    fn serve(
+        &self,
+        node: &Rc<Node>,
+        connection: Connection,
+    ) -> impl Future<Output = Option<Box<Departure>>> {
+        serve_session(Rc::clone(node), connection, |state| {
+            self.register(node, state)
+        })
     }
 
-    pub(super) fn register(&self, state: Rc<ConnectionState>) -> Registration {
+    fn register(&self, node: &Node, state: Rc<ConnectionState>) -> Registration {
         let number = self.inner.next.get();
         self.inner.next.set(number + 1);
-        if self.inner.draining.get() {
+        if node.is_stopping() {
             state.stop_reading();
         }
         self.inner.open.borrow_mut().insert(number, state);
@@ -177,13 +107,13 @@ impl Connections {
 
     /// Lets every connection respond to the requests that it has read, and waits until all have
     /// ended. Closes those that remain after `deadline`.
-    pub(super) async fn drain(&self, reactor: &Reactor, deadline: Duration) {
-        self.inner.draining.set(true);
-        self.inner.drain_begun.notify_all();
+    pub(super) async fn drain(&self, node: &Node, deadline: Duration) {
+        node.shutdown.begin();
         for state in self.inner.open.borrow().values() {
             state.stop_reading();
         }
-        if reactor.timeout(deadline, self.all_ended()).await.is_none() {
+        let ended = node.reactor.timeout(deadline, self.all_ended()).await;
+        if ended.is_none() {
             for state in self.inner.open.borrow().values() {
                 logging::warn!(peer = %state.peer,
                     "connection closed at shutdown: its responses could not be sent");
@@ -192,25 +122,23 @@ impl Connections {
         }
     }
 
-    pub(super) fn is_stopping(&self) -> bool {
-        self.inner.draining.get()
-    }
-
-    /// Completes when the broker stops. Long polls then respond with the data that they have.
-    pub(super) async fn stopping(&self) {
-        loop {
-            let begun = self.inner.drain_begun.notified();
-            if self.inner.draining.get() {
-                return;
-            }
-            begun.await;
+    /// Closes the connections as their logins are revoked. Never completes.
+    pub(super) async fn close_revoked(&self, node: &Node) {
+        let controller = node.config.cluster().controller_listener_name;
+        let names = node.config.listeners.iter().map(|it| &it.name);
+        let has_sasl = |name: &String| node.config.security_protocol(name).has_sasl();
+        if !names.chain([&controller]).any(has_sasl) {
+            return future::pending().await;
         }
-    }
-
-    /// Closes the connections whose credential or token was removed.
-    pub(super) fn close_revoked(&self, node: &Node) {
-        for state in self.inner.open.borrow().values() {
-            state.close_if_revoked(node);
+        let security = || node.shard.with_image(|image| image.security().clone());
+        loop {
+            let checked = security();
+            for state in self.inner.open.borrow().values() {
+                state.close_if_revoked(node);
+            }
+            while security().shares_logins_with(&checked) {
+                node.shard.next_image().await;
+            }
         }
     }
 
@@ -272,12 +200,12 @@ impl Connections {
     /// Each check also samples the connections' load.
     pub(super) async fn reap(&self, node: &Node) {
         let mut others_waited = false;
-        while !self.inner.draining.get() {
+        while !node.is_stopping() {
             while self.inner.open.borrow().is_empty() {
                 self.inner.changed.notified().await;
             }
             node.reactor.sleep(REAP_INTERVAL).await;
-            moves::sample(node, self.inner.open.borrow().values().map(Rc::as_ref));
+            transfer::sample(node, self.inner.open.borrow().values().map(Rc::as_ref));
             let now = node.reactor.now();
             let spared_size_max = match others_waited {
                 false => SMALL_REQUEST_SIZE_MAX,

@@ -13,10 +13,6 @@ use std::time::Duration;
 
 use ringlog_base::metrics::CreatorActivity;
 use ringlog_base::types::Monotonic;
-use ringlog_machines::coordinator::groups::{GroupCall, creates_group};
-
-use super::dispatch::Call;
-use crate::shard::OnNewGroup;
 
 /// Names in one ranking. A name with more than one in this many creations is never replaced.
 const NAME_COUNT_MAX: usize = 64;
@@ -139,13 +135,13 @@ impl Creators {
         current(&self.0[creation as usize][by as usize], now).add(name);
     }
 
-    fn add_client(&self, now: Monotonic, creation: Creation, client: &Creator) {
+    pub(super) fn add_client(&self, now: Monotonic, creation: Creation, client: &Creator) {
         self.add(now, creation, Attribute::User, &client.principal);
         self.add(now, creation, Attribute::ClientId, &client.client_id);
         self.add(now, creation, Attribute::Address, &client.ip.to_string());
     }
 
-    fn is_heavy(&self, now: Monotonic, creation: Creation, client: &Creator) -> bool {
+    pub(super) fn is_heavy(&self, now: Monotonic, creation: Creation, client: &Creator) -> bool {
         let [users, client_ids, addresses] = &self.0[creation as usize];
         current(users, now).is_heavy(&client.principal)
             && current(client_ids, now).is_heavy(&client.client_id)
@@ -171,45 +167,19 @@ impl Creators {
     }
 }
 
-struct Creator {
+pub(super) struct Creator {
     principal: String,
     client_id: String,
     ip: IpAddr,
 }
 
-impl Call {
-    fn creator(&self) -> Creator {
+impl Creator {
+    pub(super) fn new(principal: &str, client_id: &str, ip: IpAddr) -> Creator {
         Creator {
-            principal: truncated(self.session.principal()).to_owned(),
-            client_id: truncated(self.header.client_id.as_deref().unwrap_or_default()).to_owned(),
-            ip: self.peer_ip(),
+            principal: truncated(principal).to_owned(),
+            client_id: truncated(client_id).to_owned(),
+            ip,
         }
-    }
-
-    /// Counts one creation for the request's client.
-    pub(super) fn count_creation(&self, creation: Creation) {
-        let now = self.node.reactor.recent();
-        self.node
-            .creators
-            .add_client(now, creation, &self.creator());
-    }
-
-    /// Returns whether the client's user, client ID and address are all among the heaviest.
-    /// A client that shares only a user or a host with a heavy creator is not one.
-    pub(super) fn is_heavy_creator(&self, creation: Creation) -> bool {
-        let now = self.node.reactor.recent();
-        self.node.creators.is_heavy(now, creation, &self.creator())
-    }
-
-    /// Returns the function that counts a new group, if `call` can create one.
-    pub(super) fn on_new_group(&self, call: &GroupCall) -> Option<OnNewGroup> {
-        if !creates_group(call) {
-            return None;
-        }
-        let (creators, client) = (self.node.creators.clone(), self.creator());
-        Some(Box::new(move |now| {
-            creators.add_client(now, Creation::Group, &client)
-        }))
     }
 }
 

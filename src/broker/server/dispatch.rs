@@ -2,31 +2,28 @@
 
 use std::cell::Cell;
 use std::future::Future;
-use std::net::SocketAddr;
-use std::pin::Pin;
 use std::rc::Rc;
-use std::time::Duration;
 
 use futures_lite::future;
 use ringlog_base::metrics::{RequestStage, StageClock, Unread};
 use ringlog_base::protocol::{
-    Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
-    Parsed, Unencodable, unknown_version_reply,
+    Api, CheckedBody, Header, OnDisconnect, OrderingClass, Parsed, unknown_version_reply,
 };
-use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
+use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::timed;
 
-use super::answer::Answer;
-use super::authentication;
+use super::answer::{ReplyFuture, ready};
+use super::call::{Call, ELEMENT_ANSWER_SIZE, QuotaState, SharedClock, UNCOUNTED_SIZE_MAX};
+use super::close_reason::{CloseReason, malformed};
 use super::connection_memory::RequestCharge;
-use super::controller_listener::CONTROLLER_APIS;
 use super::creators::{Attribute, Creation};
 use super::frame_buffer::Frame;
-use super::handlers;
+use super::listeners::controller_apis::CONTROLLER_APIS;
 use super::node::Node;
 use super::quotas::Meter;
 use super::session::{Phase, Session};
 use super::telemetry::replace_null_metrics;
+use super::{authentication, handlers};
 use crate::profile::{Client, Run};
 
 /// When a group starts, all its members send their topics or their topology in these requests.
@@ -39,114 +36,6 @@ const PACED_APIS: [Api; 3] = [
 /// Checking the lengths in this many of their bytes costs at most as much as decoding one element.
 const CHECKED_BYTES_PER_WORK: usize = 32;
 
-/// Memory beyond a request's size is not counted up to this many bytes, which covers nearly all
-/// requests.
-const UNCOUNTED_SIZE_MAX: usize = 4 << 10;
-
-/// The bytes needed to respond to one element of a request's arrays. A few bytes that name a
-/// partition turn into a result, a response structure and a part of the response frame.
-const ELEMENT_ANSWER_SIZE: usize = 256;
-
-const PROBE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Produces the response to a request. It runs after all earlier responses of the connection.
-///
-/// **Invariant:** a large response is built in this future, not earlier. Otherwise a client that
-/// sends requests and reads nothing could keep a hundred of them in memory.
-pub(super) type ReplyFuture = Pin<Box<dyn Future<Output = Result<Answer, CloseReason>>>>;
-
-/// Why a connection is closed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum CloseReason {
-    #[error("{0}")]
-    Io(std::io::Error),
-    #[error("{0}")]
-    Frame(#[from] FrameError),
-    #[error("unsupported version {version} of {api}")]
-    UnsupportedVersion { api: Api, version: i16 },
-    #[error("malformed {api} request: {error}")]
-    Malformed { api: Api, error: MalformedFrame },
-    #[error(
-        "the {api} request needs {size} bytes of memory, but the limit is {capacity}; send smaller \
-         requests or raise shard.request.memory.bytes"
-    )]
-    TooLarge {
-        api: Api,
-        size: usize,
-        capacity: usize,
-    },
-    #[error("cannot encode the response: {0}")]
-    Encode(#[from] Unencodable),
-    #[error("a Produce request with acks=0 failed: {0}")]
-    UnacknowledgedProduce(String),
-    #[error("records in a response became unavailable before they were sent: {0}")]
-    RecordsGone(KafkaErrorCode),
-    #[error("the client speaks TLS, but this listener does not; check its security.protocol")]
-    UnexpectedTls,
-    #[error("the client speaks HTTP; send health checks and scrapes to metrics.listener")]
-    UnexpectedHttp,
-    #[error("the controller listener does not serve {0}; connect the client to a broker")]
-    NotForController(Api),
-    /// The audit log has the reason.
-    #[error("authentication failed")]
-    Unauthenticated,
-    /// An error would have the client repeat its request here, and librdkafka then gives up.
-    #[error("this broker is cut off from the cluster, so the client must ask another one")]
-    Isolated,
-    #[error("the broker is shutting down")]
-    Stopping,
-}
-
-impl From<EncodeError> for CloseReason {
-    fn from(error: EncodeError) -> CloseReason {
-        CloseReason::Encode(error.into())
-    }
-}
-
-impl CloseReason {
-    /// Returns whether the client sent data that cannot be parsed.
-    pub(super) fn is_malformed(&self) -> bool {
-        matches!(
-            self,
-            CloseReason::Frame(_)
-                | CloseReason::UnsupportedVersion { .. }
-                | CloseReason::Malformed { .. }
-                | CloseReason::UnexpectedTls
-                | CloseReason::UnexpectedHttp
-        )
-    }
-
-    /// Logs the reason in one line. A disconnect by the peer is logged only at debug level.
-    pub(super) fn log(&self, node: &Node, peer: SocketAddr) {
-        let warnings = node.connections.probe_warnings();
-        match self {
-            CloseReason::UnexpectedHttp => self.log_probe(node, peer, &warnings.next_http_at),
-            CloseReason::UnexpectedTls => self.log_probe(node, peer, &warnings.next_tls_at),
-            CloseReason::Io(error) => logging::debug!(%peer, %error, "connection ended"),
-            CloseReason::Isolated | CloseReason::Stopping | CloseReason::Unauthenticated => {
-                logging::debug!(%peer, "connection ended: {self}");
-            }
-            _ => logging::warn!(%peer, "connection closed: {self}"),
-        }
-    }
-
-    fn log_probe(&self, node: &Node, peer: SocketAddr, next_warning_at: &Cell<Monotonic>) {
-        let now = node.reactor.now();
-        if now < next_warning_at.get() {
-            return logging::debug!(%peer, "connection closed: {self}");
-        }
-        next_warning_at.set(now + PROBE_WARNING_INTERVAL);
-        logging::warn!(%peer, "connection closed: {self} (a shard warns of this once a minute)");
-    }
-}
-
-/// When a shard may again warn of a client with another protocol. Health checks repeat for ever.
-#[derive(Default)]
-pub(super) struct ProbeWarnings {
-    next_http_at: Cell<Monotonic>,
-    next_tls_at: Cell<Monotonic>,
-}
-
 /// The times of a request's arrival.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Arrival {
@@ -157,67 +46,6 @@ pub(super) struct Arrival {
     pub(super) admitted: Monotonic,
     /// When its last byte arrived.
     pub(super) complete: Monotonic,
-}
-
-/// A request's stage clock, shared by the successive stages of its handling.
-pub(super) type SharedClock = Rc<Cell<StageClock>>;
-
-/// A request on its way to its handler.
-pub(super) struct Call {
-    pub(super) node: Rc<Node>,
-    pub(super) header: Header,
-    pub(super) clock: SharedClock,
-    pub(super) session: Rc<Session>,
-    pub(super) charge: Rc<RequestCharge>,
-    pub(super) quota: QuotaState,
-}
-
-/// What the client's quotas mean for a Produce, Fetch or ShareFetch request.
-#[derive(Default)]
-pub(super) struct QuotaState {
-    /// How far the client was ahead of its quota when the request started.
-    pub(super) throttle_time: Duration,
-    pub(super) fetch_size_max: Option<usize>,
-}
-
-impl Call {
-    /// Reserves memory for `element_count` elements of `size` bytes beyond the request's own, until
-    /// the response is ready. Returns `false` if that is not available.
-    ///
-    /// **Invariant:** this does not wait, because two requests that already hold memory could
-    /// deadlock.
-    pub(super) fn has_room_for(&self, element_count: usize, size: usize) -> bool {
-        let size = element_count * (size + ELEMENT_ANSWER_SIZE);
-        if size <= UNCOUNTED_SIZE_MAX {
-            return true;
-        }
-        let memory = self.node.memory_to_decode(&self.header, &self.session);
-        let permit = memory.try_acquire(size);
-        permit.map(|permit| self.charge.add(permit)).is_some()
-    }
-
-    /// Ends a stage of this request.
-    pub(super) fn lap(&self, stage: RequestStage) {
-        lap(&self.node, &self.clock, stage);
-    }
-
-    /// Names what the request is about, in case it turns out to be slow.
-    pub(super) fn set_subject(&self, first: Option<TopicIdPartition>, partition_count: usize) {
-        if let Some(first) = first {
-            let mut clock = self.clock.get();
-            clock.set_subject(first, partition_count);
-            self.clock.set(clock);
-        }
-    }
-}
-
-/// Ends a stage of a request on this shard.
-pub(super) fn lap(node: &Node, clock: &SharedClock, stage: RequestStage) {
-    let mut running = clock.get();
-    let now = node.reactor.now();
-    running.end_stage(node.shard.metrics(), stage, now);
-    node.shard.recorder().tick(now);
-    clock.set(running);
 }
 
 /// A request whose messages to other shards are enqueued.
@@ -350,13 +178,6 @@ fn admit(node: &Node, session: &Session, api: Api, arrival: Arrival) -> Result<(
     })
 }
 
-pub(super) fn malformed(header: &Header, error: MalformedFrame) -> CloseReason {
-    CloseReason::Malformed {
-        api: header.api_key,
-        error,
-    }
-}
-
 /// Waits for the memory needed to decode a request and respond, beyond the charge for its frame. A
 /// Produce request keeps waiting even if its client has disconnected.
 async fn admit_answer(
@@ -398,9 +219,4 @@ fn start_clock(node: &Node, key: Api, arrival: Arrival) -> SharedClock {
     clock.end_stage(metrics, RequestStage::Admit, arrival.admitted);
     clock.end_stage(metrics, RequestStage::ReadFrame, arrival.complete);
     Rc::new(Cell::new(clock))
-}
-
-/// Wraps a response that is already complete.
-pub(super) fn ready(answer: impl Into<Answer>) -> ReplyFuture {
-    Box::pin(std::future::ready(Ok(answer.into())))
 }

@@ -1,5 +1,10 @@
 //! The contents of `/metrics` and `/status`, and snapshots for programs that embed the broker.
 
+mod activity;
+pub(super) mod pages;
+pub(super) mod profiling;
+mod share_page;
+
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::{Arc, mpsc};
@@ -17,9 +22,9 @@ use ringlog_runtime::io::{Listener, Mailbox, Reactor, Semaphore, SocketBuffers};
 use ringlog_settings::config::{BrokerConfig, HostPort, MetricsListener};
 use serde::Serialize;
 
+use self::profiling::Profiling;
 use super::creators::Creators;
-use super::listeners;
-use super::profiling::Profiling;
+use super::listeners::bind;
 use crate::profile::{Filter, Profile, ProfileError, WindowId};
 use crate::shard::{LogDirState, Shard, ShardError};
 
@@ -59,11 +64,11 @@ pub(super) async fn listen(
     };
     let (host, port) = (&wanted.address.host, wanted.address.port);
     let wait_max = match wanted.is_required {
-        true => listeners::PORT_WAIT_MAX,
+        true => bind::PORT_WAIT_MAX,
         false => Duration::ZERO,
     };
     let buffers = SocketBuffers::default();
-    match listeners::bind(reactor, (host, port), buffers, wait_max).await {
+    match bind::bind(reactor, (host, port), buffers, wait_max).await {
         Ok(listener) => Ok(Some(listener)),
         Err(reason) if wanted.is_required => Err(ShardError::Listen {
             listener: format!("metrics.listener={}", wanted.address),

@@ -1,30 +1,36 @@
 //! The state that all handlers of a shard share.
 
+pub(super) mod missing_authorizer;
+mod revocation;
+
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use ringlog_base::metrics::{ShardCounter, ShardGauge, ShardMetrics};
-use ringlog_runtime::io::{Reactor, Semaphore};
+use ringlog_base::protocol::Header;
+use ringlog_runtime::io::{Notify, Reactor, Semaphore};
 use ringlog_settings::config::BrokerConfig;
 use ringlog_settings::security::acl::StandardAuthorizer;
 use ringlog_settings::security::stores::ListenerStores;
 
+use self::missing_authorizer::MissingAuthorizer;
+use super::answer::metadata_listings::Listings;
 use super::audit::Audit;
-use super::authentication::Gate;
-use super::connections::Connections;
+use super::close_reason::ProbeWarnings;
 use super::creators::Creators;
-use super::delegation_tokens::DelegationTokens;
-use super::follower_memory::FollowerMemory;
-use super::metadata_listings::Listings;
-use super::missing_authorizer::MissingAuthorizer;
 use super::moves::Mover;
 use super::quotas::QuotaBuckets;
+use super::request_memory::followers::{FollowerMemory, is_follower};
 use super::request_memory::{RequestMemory, RequestPermit};
 use super::response_memory::ResponseMemory;
+use super::response_memory::unsent::UnsentResponses;
+use super::response_memory::zero_copy::ZeroCopy;
+use super::security::delegation_tokens::DelegationTokens;
+use super::security::gate::Gate;
+use super::session::Session;
 use super::telemetry::Telemetry;
-use super::unsent_responses::UnsentResponses;
-use super::zero_copy::ZeroCopy;
 use crate::shard::Shard;
 
 /// One shard's part of the broker, as its connections and handlers see it.
@@ -48,7 +54,8 @@ pub(super) struct Node {
     /// batch is validated at a time.
     pub(super) unpacking: Semaphore,
     pub(super) zero_copy: ZeroCopy,
-    pub(super) connections: Connections,
+    pub(super) shutdown: Shutdown,
+    pub(super) probe_warnings: ProbeWarnings,
     pub(super) mover: Mover,
     pub(super) gate: Gate,
     /// Set if `delegation.token.secret.key` is.
@@ -66,6 +73,20 @@ pub(super) struct Node {
     pub(super) telemetry: Option<Telemetry>,
 }
 
+/// Whether the shard has begun to drain its connections.
+#[derive(Default)]
+pub(super) struct Shutdown {
+    has_begun: Cell<bool>,
+    begun: Notify,
+}
+
+impl Shutdown {
+    pub(super) fn begin(&self) {
+        self.has_begun.set(true);
+        self.begun.notify_all();
+    }
+}
+
 impl Node {
     /// Waits for `size` bytes of one of the request budgets.
     pub(super) async fn admit(&self, memory: &RequestMemory, size: usize) -> RequestPermit {
@@ -75,6 +96,40 @@ impl Node {
                 self.shard.metrics().count_one(ShardCounter::AdmissionWaits);
                 memory.acquire(size).await
             }
+        }
+    }
+
+    /// Returns whether a session may use the memory of other brokers.
+    pub(super) fn may_replicate(&self, session: &Session) -> bool {
+        self.authorizer.as_ref().is_none_or(|authorizer| {
+            let (principal, ip) = (session.principal(), session.peer_ip());
+            self.shard
+                .with_image(|image| authorizer.allows_cluster_action(image.acls(), principal, ip))
+        })
+    }
+
+    /// Returns the budget for what a request takes beyond its frame.
+    pub(super) fn memory_to_decode(&self, header: &Header, session: &Session) -> &RequestMemory {
+        let client_id = header.client_id.as_deref().unwrap_or_default();
+        let is_broker = is_follower(header.api_key, client_id.as_bytes());
+        match &self.follower_memory {
+            Some(memory) if is_broker && self.may_replicate(session) => &memory.decoded,
+            _ => &self.decoded_memory,
+        }
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.shutdown.has_begun.get()
+    }
+
+    /// Completes when the broker stops. Long polls then respond with the data that they have.
+    pub(super) async fn stopping(&self) {
+        loop {
+            let begun = self.shutdown.begun.notified();
+            if self.is_stopping() {
+                return;
+            }
+            begun.await;
         }
     }
 

@@ -7,8 +7,10 @@ use ringlog_base::protocol::replication_stream::{Greeting, QUICK_RETRANSMISSION_
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_runtime::io::{Closer, Reader, Writer};
 
-use super::authorization::{AclOperation, Resource};
-use super::dispatch::{Call, CloseReason, ReplyFuture, ready};
+use super::answer::{ReplyFuture, ready};
+use super::call::Call;
+use super::call::authorization::{AclOperation, Resource};
+use super::close_reason::CloseReason;
 use super::node::Node;
 use super::session::Session;
 use crate::shard::{FollowerAccess, GrantedStream};
@@ -63,7 +65,7 @@ pub(super) async fn serve(
         ip: session.peer_ip(),
         expires_at: session.expires_at(),
     };
-    let stopping = future::or(node.connections.stopping(), revoked);
+    let stopping = future::or(node.stopping(), revoked);
     node.shard
         .serve_stream(granted, halves, session.peer, access, stopping)
         .await;

@@ -10,6 +10,8 @@
 //! - **Invariant:** a request that waits for decoding memory already has its frame's memory, and
 //!   one that has both waits for no more. With a single budget, two requests could deadlock.
 
+pub(super) mod followers;
+
 use futures_lite::future;
 use ringlog_runtime::io::{Permit, Semaphore};
 

@@ -8,6 +8,9 @@
 //!   response's first direct reads may therefore take the last half of the budget, and the reads of
 //!   one of several log directories reserve at most a quarter.
 
+pub(super) mod unsent;
+pub(super) mod zero_copy;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 

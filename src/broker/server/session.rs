@@ -1,5 +1,9 @@
 //! The client at the other end of a connection: who it is, and which requests it may send.
 
+mod failed_batches;
+mod fetch_pace;
+mod produce_window;
+
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
@@ -12,11 +16,11 @@ use ringlog_runtime::io::Notify;
 use ringlog_settings::security::listener::{ANONYMOUS, ListenerSecurity};
 use ringlog_settings::security::sasl::ServerExchange;
 
-use super::failed_batches::FailedBatches;
-use super::fetch_pace::FetchPace;
-use super::handshakes::Handshake;
-use super::produce_window::ProduceWindow;
+use self::failed_batches::FailedBatches;
+use self::fetch_pace::FetchPace;
+use self::produce_window::ProduceWindow;
 use super::quotas::Throttle;
+use super::security::handshakes::Handshake;
 use crate::shard::{GrantedStream, ShareConnection};
 
 /// The largest frame before the SASL handshake.

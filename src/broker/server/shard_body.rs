@@ -19,36 +19,37 @@ use ringlog_settings::security::listener::ListenerSecurity;
 use ringlog_storage::log::{BrokenCleaning, BrokenJournal, Landmarks};
 
 use super::acceptor::{Acceptor, IpLimits, THROTTLED_COUNT_MAX, Told, Waiting};
-use super::authentication::{Gate, open_session};
-use super::broker::BrokerInfo;
+use super::answer::metadata_listings::{ListingCache, Listings};
+use super::authentication::open_session;
+use super::close_reason::ProbeWarnings;
 use super::connection::Connection;
-use super::connections::{ConnectionCounts, Connections};
-use super::controller_listener;
+use super::connections::{Connections, controller_listener, transfer};
 use super::creators::Creators;
-use super::delegation_tokens::{self, DelegationTokens};
-use super::descriptor_share::DescriptorShare;
-use super::follower_memory::FollowerMemory;
 use super::frame_buffer::FrameBuffer;
-use super::handshakes::Handshakes;
-use super::listeners;
-use super::metadata_listings::{ListingCache, Listings};
-use super::missing_authorizer::MissingAuthorizer;
+use super::listeners::bind;
+use super::listeners::connection_counts::ConnectionCounts;
+use super::listeners::descriptor_share::DescriptorShare;
+use super::listeners::peer_allowance::PeerAllowance;
+use super::monitor::pages::Pages;
+use super::monitor::profiling::Profiling;
 use super::monitor::{self, Monitor, SnapshotRequests};
-use super::moves::{self, Mover, Routes, Source};
-use super::node::Node;
-use super::pages::Pages;
-use super::peer_allowance::PeerAllowance;
-use super::profiling::Profiling;
+use super::moves::{Mover, Routes, Source};
+use super::node::missing_authorizer::MissingAuthorizer;
+use super::node::{Node, Shutdown};
 use super::quotas::ConnectionRate;
 use super::request_memory::RequestMemory;
+use super::request_memory::followers::FollowerMemory;
 use super::response_memory::ResponsePools;
-use super::security::{BrokerSecurity, SecurityLoader};
+use super::response_memory::unsent::UnsentResponses;
+use super::response_memory::zero_copy::ZeroCopy;
+use super::security::delegation_tokens::{self, DelegationTokens};
+use super::security::gate::Gate;
+use super::security::handshakes::Handshakes;
+use super::security::loader::{BrokerSecurity, SecurityLoader};
 use super::telemetry::Telemetry;
-use super::unsent_responses::UnsentResponses;
-use super::zero_copy::ZeroCopy;
 use crate::shard::{
-    Broken, BrokenReplication, ImageLog, Incoming, Opened, RandomMoves, ServerEvent, ServerStart,
-    Shard, ShardError, ShardPlan, Sockets, StartupProgress,
+    Broken, BrokenReplication, ImageLog, Incoming, LogDirState, Opened, RandomMoves, ServerEvent,
+    ServerStart, Shard, ShardError, ShardPlan, Sockets, StartupProgress,
 };
 
 /// How long connections may take to send their last responses at shutdown.
@@ -56,6 +57,26 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A broker with a blocked shard disconnects its clients after this time or its session timeout.
 const BLOCKED_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Information about a started broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BrokerInfo {
+    /// The address that the first listener is bound to, with the actual port.
+    pub address: SocketAddr,
+    /// All listeners, by name.
+    pub listeners: Vec<(String, SocketAddr)>,
+    pub cluster_id: String,
+    pub shard_count: usize,
+    pub partition_count: usize,
+    /// The address of the broker's monitoring pages, if it serves them.
+    pub metrics_address: Option<SocketAddr>,
+    /// In the order of `log.dirs`.
+    pub log_dirs: Vec<LogDirState>,
+    /// Lines to show the operator at startup, about the file system, its journal and the write
+    /// cache.
+    pub disk: Vec<String>,
+}
 
 type Report = Arc<dyn Fn(Result<BrokerInfo, ShardError>) + Send + Sync>;
 
@@ -238,7 +259,7 @@ async fn run_first_shard(
     let failed = |error: &ShardError| (plan.report)(Err(error.clone()));
     let started = reactor.now();
     // Bind first, because two brokers on one port would share its clients.
-    let bound = listeners::bind_all(reactor, &plan.config).await;
+    let bound = bind::bind_all(reactor, &plan.config).await;
     let bound = bound.inspect_err(failed)?;
     let listener = monitor::listen(reactor, plan.config.metrics_listener.as_ref()).await;
     let listener = listener.inspect_err(failed)?;
@@ -314,7 +335,7 @@ async fn open(
             (wanted.host.as_str(), wanted.port),
             SocketBuffers::default(),
         );
-        let bound = listeners::bind(reactor, address, buffers, listeners::PORT_WAIT_MAX).await;
+        let bound = bind::bind(reactor, address, buffers, bind::PORT_WAIT_MAX).await;
         controller_listener = Some(bound.map_err(|reason| ShardError::Listen {
             listener: wanted.to_string(),
             reason,
@@ -344,15 +365,15 @@ async fn start(
     (bound, metrics_address): (Vec<Listener>, Option<SocketAddr>),
     started: Monotonic,
 ) -> Result<Started, ShardError> {
-    let overrides = listeners::ip_overrides(reactor, &plan.config).await?;
+    let overrides = bind::ip_overrides(reactor, &plan.config).await?;
     let addresses: Vec<SocketAddr> = bound.iter().map(Listener::local_address).collect();
-    let endpoints = listeners::endpoints(reactor, &plan.config, &addresses);
+    let endpoints = bind::endpoints(reactor, &plan.config, &addresses);
     let advertised = endpoints.iter().flatten().cloned().collect();
     let (must_listen, told) = oneshot();
     let opening = open(reactor, plan, shard, advertised, must_listen);
-    let listening = listeners::listen_early(reactor, &plan.config, &bound, told);
+    let listening = bind::listen_early(reactor, &plan.config, &bound, told);
     let (opened, controller) = or(opening, listening).await?;
-    listeners::listen_on_all(&plan.config, &bound)?;
+    bind::listen_on_all(&plan.config, &bound)?;
     let (controller_address, controller_security) = controller.unzip();
     let address = addresses.first().copied().or(controller_address);
     let start = ServerStart {
@@ -360,9 +381,9 @@ async fn start(
         endpoints: Arc::clone(&endpoints),
     };
     shard.start_servers(&start).await;
-    let node = serve_connections(reactor, plan, shard, start);
+    let (node, connections) = serve_connections(reactor, plan, shard, start);
     if let Some(security) = controller_security {
-        controller_listener::serve_clients(&node, security);
+        controller_listener::serve_clients(&node, connections, security);
     }
     let names = plan.config.listeners.iter().map(|l| l.name.clone());
     let info = BrokerInfo {
@@ -446,7 +467,7 @@ fn serve_connections(
     plan: &BrokerPlan,
     shard: &Shard,
     start: ServerStart,
-) -> Rc<Node> {
+) -> (Rc<Node>, Connections) {
     let security = plan.security.get().expect("loaded before the logs open");
     shard.recorder().begin_serving();
     let handshakes = Handshakes::new(reactor, &plan.config, shard.metrics(), &plan.creators);
@@ -467,7 +488,8 @@ fn serve_connections(
             plan.page_cache_bytes,
             shard.metrics().clone(),
         ),
-        connections: Connections::new(),
+        shutdown: Shutdown::default(),
+        probe_warnings: ProbeWarnings::default(),
         mover: Mover::new(plan.routes.clone(), plan.counts.clone(), reactor.shard()),
         telemetry: plan.telemetry.clone(),
         gate: Gate::new(&plan.config, &security.listeners, handshakes),
@@ -486,36 +508,43 @@ fn serve_connections(
             probed.set_memory_gauges(metrics);
         }
     }));
-    let (sampled, shard_index) = (node.connections.clone(), reactor.shard().index());
+    let connections = Connections::new();
+    let (sampled, shard_index) = (connections.clone(), reactor.shard().index());
     shard.on_activity_sample(Box::new(move || sampled.sample(shard_index)));
-    reactor.spawn(tend_connections(Rc::clone(&node))).detach();
+    let tending = tend_connections(Rc::clone(&node), connections.clone());
+    reactor.spawn(tending).detach();
     let told = Rc::downgrade(&node);
+    let served = connections.clone();
     shard.on_server_event(Rc::new(move |event| {
         if let Some(node) = told.upgrade() {
-            handle(&node, event);
+            handle(&node, &served, event);
         }
     }));
-    node
+    (node, connections)
 }
 
 /// Runs the reaper until the broker stops, and the other background work on connections meanwhile.
-async fn tend_connections(node: Rc<Node>) {
-    let others = or(moves::receive(&node), node.close_revoked_connections());
-    let others = or(others, node.connections.evict_unread(&node));
-    or(node.connections.reap(&node), others).await;
+async fn tend_connections(node: Rc<Node>, connections: Connections) {
+    let others = or(
+        transfer::receive(&node, &connections),
+        connections.close_revoked(&node),
+    );
+    let others = or(others, connections.evict_unread(&node));
+    or(connections.reap(&node), others).await;
 }
 
-fn handle(node: &Rc<Node>, event: ServerEvent) {
+fn handle(node: &Rc<Node>, connections: &Connections, event: ServerEvent) {
+    let connections = connections.clone();
     match event {
         ServerEvent::Connection(incoming) => {
-            let serving = serve_incoming(Rc::clone(node), incoming);
+            let serving = serve_incoming(Rc::clone(node), connections, incoming);
             node.reactor.spawn(serving).detach();
         }
         ServerEvent::Drain(done) => {
             let node = Rc::clone(node);
             let reactor = node.reactor.clone();
             let draining = async move {
-                node.connections.drain(&node.reactor, DRAIN_TIME_MAX).await;
+                connections.drain(&node, DRAIN_TIME_MAX).await;
                 done.send(());
             };
             reactor.spawn(draining).detach();
@@ -523,7 +552,7 @@ fn handle(node: &Rc<Node>, event: ServerEvent) {
     }
 }
 
-async fn serve_incoming(node: Rc<Node>, incoming: Incoming) {
+async fn serve_incoming(node: Rc<Node>, connections: Connections, incoming: Incoming) {
     let metrics = node.shard.metrics();
     metrics.count_one(ShardCounter::ConnectionsAccepted);
     let source = Source {
@@ -531,9 +560,9 @@ async fn serve_incoming(node: Rc<Node>, incoming: Incoming) {
         ip: incoming.ip,
     };
     let Some(connection) = set_up(&node, incoming.accepted, source.listener).await else {
-        return source.closed(&node);
+        return transfer::count_closed(&node, source);
     };
-    moves::serve(&node, connection, source).await;
+    transfer::serve(&node, &connections, connection, source).await;
 }
 
 /// Prepares a new connection, which includes its TLS handshake. `None` if it has ended.

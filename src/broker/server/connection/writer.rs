@@ -10,8 +10,9 @@ use ringlog_base::protocol::OnDisconnect;
 use ringlog_runtime::io::Writer;
 
 use super::{ConnectionState, Queued};
-use crate::server::answer::Answer;
-use crate::server::dispatch::{CloseReason, ReplyFuture, lap};
+use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::call::lap;
+use crate::server::close_reason::CloseReason;
 use crate::server::node::Node;
 
 /// Ready responses are sent together up to this many bytes.
@@ -53,7 +54,7 @@ pub(super) async fn send_replies(
         match sent {
             Ok(count) => state.answered(count),
             Err(reason) => {
-                reason.log(&node, state.peer);
+                reason.log(state.peer, &node.reactor, &node.probe_warnings);
                 break;
             }
         }
@@ -142,7 +143,10 @@ async fn send(
     let deferred_read = &state.client.deferred_read;
     deferred_read.set(Duration::ZERO);
     let mut reading_since = answer.has_deferred().then(|| node.reactor.now());
-    while let Some(mut window) = future::or(answer.next_window(node), state.gone()).await? {
+    let budget = &node.response_memory;
+    while let Some(mut window) =
+        future::or(answer.next_window(&node.shard, budget), state.gone()).await?
+    {
         let now = reading_since.map_or(node.reactor.recent(), |_| node.reactor.now());
         deferred_read.update(|time| time + now.since(reading_since.unwrap_or(now)));
         state.seen_sent.set((state.sent.get(), now));

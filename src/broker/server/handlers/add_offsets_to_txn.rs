@@ -9,8 +9,10 @@ use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::transactions::{Partitions, Producer, TransactionCall};
 use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 const FENCED_VERSION_MIN: i16 = 2;
 

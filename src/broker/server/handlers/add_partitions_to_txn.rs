@@ -16,8 +16,10 @@ use ringlog_base::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsT
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::metadata::is_internal_topic;
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 const FENCED_VERSION_MIN: i16 = 2;
 const BROKER_VERSION_MIN: i16 = 4;

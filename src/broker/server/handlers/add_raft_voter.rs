@@ -11,8 +11,10 @@ use ringlog_control::quorum::QuorumRequest;
 use serde_json::json;
 
 use super::cluster_access::{Rejection, code_of};
-use crate::server::authorization::Resource;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::Resource;
+use crate::server::close_reason::CloseReason;
 
 /// The longest DNS name, in bytes.
 const HOST_SIZE_MAX: usize = 253;

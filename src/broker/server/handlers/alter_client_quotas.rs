@@ -23,8 +23,10 @@ use serde_json::{Value, json};
 
 use super::cluster_access::Rejection;
 use super::security_access::{Checked, check_size, error_fields};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// Kafka's other key for users and client IDs.
 const MUTATION_RATE_KEY: &str = "controller_mutation_rate";

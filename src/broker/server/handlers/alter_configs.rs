@@ -19,9 +19,11 @@ use super::cluster_access::Rejection;
 use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS, audited_setting, resource_of};
 use super::logger_configs;
 use super::store_changes::StoreChange;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::server::security::follow_store_settings;
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
+use crate::server::security::loader::follow_store_settings;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterConfigsRequest = call.decode(body)?;

@@ -25,8 +25,10 @@ use serde_json::json;
 
 use super::cluster_access::{Outcome, Rejection, bounded, by_topic, code_of};
 use super::mirrors;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterPartitionReassignmentsRequest = call.decode(body)?;

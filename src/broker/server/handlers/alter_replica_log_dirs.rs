@@ -24,8 +24,10 @@ use ringlog_base::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
 use serde_json::json;
 
 use super::describe_log_dirs::absolute;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The position in `log.dirs` of each partition's directory; `None` if it is not listed.
 type Wanted<'a> = BTreeMap<&'a TopicName, BTreeMap<PartitionIndex, Option<usize>>>;

@@ -18,8 +18,10 @@ use ringlog_machines::coordinator::groups::{GroupCall, ShareFailures};
 use serde_json::{Value, json};
 
 use super::group_access::message_of;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterShareGroupOffsetsRequest = call.decode(body)?;

@@ -28,8 +28,10 @@ use serde_json::json;
 
 use super::cluster_access::Rejection;
 use super::security_access::{Checked, check_size, error_fields};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The first change that a request has for a user.
 struct Change<'a> {

@@ -17,8 +17,10 @@ use ringlog_base::protocol::{
 use ringlog_base::types::KafkaErrorCode;
 
 use crate::profile::kept_client_id;
-use crate::server::controller_listener::CONTROLLER_APIS;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::close_reason::CloseReason;
+use crate::server::listeners::controller_apis::CONTROLLER_APIS;
 
 /// The first version in which the client reports its software name and version.
 const CLIENT_SOFTWARE_VERSION_MIN: i16 = 3;

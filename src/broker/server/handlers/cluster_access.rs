@@ -11,8 +11,9 @@ use ringlog_control::quorum::{QuorumReply, QuorumRequest};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason};
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// Bytes of the per-partition results of one request. Each result repeats its topic's name.
 const RESULTS_SIZE_MAX: usize = 8 << 20;

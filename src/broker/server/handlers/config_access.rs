@@ -6,8 +6,8 @@ use ringlog_machines::metadata::ConfigResourceType;
 use ringlog_settings::config::{DeadLetterTopic, StoreKey};
 use serde_json::{Value, json};
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::Call;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
 
 pub(super) const BROKER_LOGGER: i8 = 8;
 pub(super) const CLIENT_METRICS: i8 = ConfigResourceType::ClientMetrics as i8;

@@ -15,8 +15,10 @@ use ringlog_machines::coordinator::Failure;
 use ringlog_machines::coordinator::groups::GroupCall;
 
 use super::group_access::message_of;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ConsumerGroupHeartbeatRequest = call.decode(body)?;

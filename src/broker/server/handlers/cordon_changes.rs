@@ -12,7 +12,7 @@ use ringlog_settings::config::{CORDONED_LOG_DIRS, VALUE_SIZE_MAX};
 
 use super::cluster_access::Rejection;
 use super::config_access::{APPEND, SET};
-use crate::server::dispatch::Call;
+use crate::server::call::Call;
 
 /// How long a response waits for the heartbeat that reports a change.
 const REPORT_TIME_MAX: Duration = Duration::from_secs(10);

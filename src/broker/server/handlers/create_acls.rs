@@ -22,8 +22,10 @@ use serde_json::Value;
 
 use super::cluster_access::Rejection;
 use super::security_access::{ANY, Checked, MATCH, acl_details, check_size, error_fields};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreateAclsRequest = call.decode(body)?;

@@ -21,8 +21,10 @@ use serde_json::json;
 use super::cluster_access::{Outcome, Rejection};
 use super::security_access::{Checked, text};
 use super::token_access::{NO_TIME, change_of, principal_fields, token_details};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The bytes of all principals of one token.
 const PRINCIPALS_SIZE_MAX: usize = 2048;
@@ -134,7 +136,7 @@ async fn create(
     let request = change_of(vec![SecurityRecord::Token(Arc::clone(&token))]);
     let created = call.change_token(request).await?;
     // The controller may have deleted the client's user, with its tokens, just before this change.
-    if created.is_ok() && call.has_deleted_credential() {
+    if created.is_ok() && call.node.has_deleted_credential(&call.session) {
         let removal = change_of(vec![SecurityRecord::RemoveToken(token.id.clone())]);
         let removed = call.change_token(removal).await?;
         return Ok(removed.and(Err(

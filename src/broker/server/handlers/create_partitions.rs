@@ -22,8 +22,10 @@ use ringlog_base::types::KafkaErrorCode;
 use ringlog_control::controller::{CreatePartitions, CreatePartitionsResult, GrownTopic};
 use serde_json::json;
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreatePartitionsRequest = call.decode(body)?;

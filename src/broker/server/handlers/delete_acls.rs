@@ -13,8 +13,10 @@ use ringlog_settings::security::acl::Acl;
 use serde_json::json;
 
 use super::security_access::{acl_details, acl_filter, error_fields, text};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DeleteAclsRequest = call.decode(body)?;

@@ -11,8 +11,10 @@ use ringlog_machines::coordinator::groups::GroupCall;
 use serde_json::Value;
 
 use super::group_access::message_of;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The deletions of one request that share a commit.
 const DELETIONS_AT_ONCE_MAX: usize = 256;

@@ -20,8 +20,10 @@ use ringlog_base::types::{KafkaErrorCode, Offset, TopicIdPartition};
 use ringlog_machines::metadata::is_internal_topic;
 use serde_json::json;
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 use crate::shard::DeleteRecordsItem;
 
 /// The low watermark in an error response.

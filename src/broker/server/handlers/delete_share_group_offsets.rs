@@ -13,8 +13,10 @@ use ringlog_machines::coordinator::groups::{GroupCall, ShareFailures};
 use serde_json::{Value, json};
 
 use super::group_access::{message_of, topic_denied};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 type Topic = delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 

@@ -11,8 +11,10 @@ use ringlog_base::types::{KafkaErrorCode, TopicId};
 use ringlog_control::controller::{DeleteTopicResult, DeleteTopics, TopicReference};
 use serde_json::json;
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The first version in which each topic is given by name or by ID.
 const TOPIC_STATE_VERSION_MIN: i16 = 6;

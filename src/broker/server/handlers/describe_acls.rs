@@ -11,8 +11,10 @@ use ringlog_base::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse
 use ringlog_settings::security::acl::Acl;
 
 use super::security_access::{Checked, acl_filter, text};
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeAclsRequest = call.decode(body)?;

@@ -18,8 +18,10 @@ use ringlog_machines::metadata::{
 
 use super::cluster_access::Rejection;
 use super::security_access::{Checked, text};
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;

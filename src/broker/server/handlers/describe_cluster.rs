@@ -16,8 +16,10 @@ use ringlog_clients::client::{COPY_HOLD_TAG, DEGRADED_TAG, IMPAIRED_TAG};
 
 use super::cluster_access::Rejection;
 use super::topology::{NO_BROKER, Topology};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The request's endpoint type for brokers.
 const BROKERS: i8 = 1;

@@ -36,9 +36,10 @@ use ringlog_settings::config::{
 
 use super::config_access::{self, BROKER_LOGGER};
 use super::{logger_configs, replication_defaults};
-use crate::server::answer::Answer;
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 /// The most resources in one request, because a few bytes of a request produce kilobytes of
 /// response.

@@ -19,8 +19,10 @@ use ringlog_settings::security::delegation::TokenKey;
 
 use super::security_access::{Checked, text};
 use super::token_access::principal_fields;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// From this version on, the response names each token's requester.
 const REQUESTER_VERSION_MIN: i16 = 3;

@@ -10,8 +10,10 @@ use ringlog_machines::coordinator::Failure;
 use ringlog_machines::coordinator::groups::GroupCall;
 
 use super::group_access::message_of;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The first version that reports a missing group as an error (KIP-1043).
 const NOT_FOUND_VERSION_MIN: i16 = 6;

@@ -23,8 +23,10 @@ use ringlog_base::protocol::messages::TopicName;
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 use crate::shard::{DescribedLogDir, LogSize, MoveProgress, RemoteLogs};
 
 /// A size that is not known.

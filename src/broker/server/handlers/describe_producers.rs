@@ -20,8 +20,10 @@ use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 use ringlog_formats::log_state::ProducerEntry;
 use ringlog_machines::metadata::validate_topic_name;
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The error for a partition, with a message if the whole topic is rejected.
 type Refused = (KafkaErrorCode, Option<String>);

@@ -17,8 +17,10 @@ use ringlog_control::quorum::{self, QuorumDescription, QuorumReply, QuorumReques
 use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
 use uuid::Uuid;
 
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 /// The first version with directory IDs and the voters' addresses.
 const NODES_VERSION_MIN: i16 = 2;

@@ -24,8 +24,10 @@ use ringlog_machines::coordinator::groups::GroupCall;
 use ringlog_machines::coordinator::share::ShareStateCall;
 
 use super::group_access::{message_of, topic_denied};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 const LAG_VERSION_MIN: i16 = 1;
 

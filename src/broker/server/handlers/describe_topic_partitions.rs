@@ -24,9 +24,10 @@ use ringlog_machines::metadata::{
 };
 
 use super::topology::{NO_BROKER, Topology, broker_ids};
-use crate::server::answer::Answer;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeTopicPartitionsRequest = call.decode(body)?;

@@ -18,8 +18,10 @@ use ringlog_machines::metadata::SecurityState;
 
 use super::cluster_access::bounded;
 use super::security_access::{Checked, text};
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: Request = call.decode(body)?;

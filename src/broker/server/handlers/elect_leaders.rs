@@ -18,7 +18,9 @@ use ringlog_control::controller::ClusterRequest;
 use serde_json::json;
 
 use super::cluster_access::{Rejection, bounded, by_topic};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::close_reason::CloseReason;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;

@@ -14,7 +14,9 @@ use ringlog_base::protocol::messages::{EndTxnRequest, EndTxnResponse};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::transactions::{Producer, TransactionCall};
 
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::close_reason::CloseReason;
 
 const FENCED_VERSION_MIN: i16 = 2;
 const EPOCH_BUMP_VERSION_MIN: i16 = 5;

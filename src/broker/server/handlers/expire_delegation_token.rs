@@ -9,7 +9,9 @@ use ringlog_base::protocol::messages::{
 };
 
 use super::token_access::ExpiryChange;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ExpireDelegationTokenRequest = call.decode(body)?;

@@ -49,9 +49,10 @@ use ringlog_machines::fetch_session::{FetchContext, PartitionAnswer};
 
 use super::fetch_reading::{READ_COMMITTED, Reading, read_enough};
 use super::topology::LeaderHints;
-use crate::server::answer::Answer;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 use crate::server::quotas::throttle_time_ms;
 use crate::server::replication_stream;
 use crate::shard::{DeferredRecords, PartitionRead};

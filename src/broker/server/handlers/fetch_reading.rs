@@ -16,8 +16,9 @@ use ringlog_runtime::io::Notified;
 use ringlog_storage::log::{COLD_READ_SIZE, FILL_TIME_MAX};
 
 use super::fetch_plan::{DiskPlan, held_size_max};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason};
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::shard::{
     DELIVERED_SIZE_MAX, DiskPath, DiskReads, FetchQuery, FetchReader, FollowerAccess,
@@ -108,7 +109,7 @@ pub(super) async fn read_enough(
             true
         };
         let must_end = async {
-            let ended = future::or(call.node.connections.stopping(), call.charge.wanted());
+            let ended = future::or(call.node.stopping(), call.charge.wanted());
             match &mut interruption {
                 Some(interrupted) => future::or(ended, interrupted).await,
                 None => ended.await,

@@ -24,9 +24,10 @@ use ringlog_machines::metadata::{
 };
 
 use super::topology::{BrokerNode, NO_BROKER, Topology};
-use crate::server::answer::Answer;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The first version in which a request carries a list of keys.
 const KEY_LIST_VERSION_MIN: i16 = 4;

@@ -14,8 +14,8 @@ use ringlog_machines::coordinator::groups::{
 };
 use ringlog_machines::coordinator::share::unknown_partition;
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::Call;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
 
 /// The largest part of a response that one group may take, in bytes.
 const GROUP_RESPONSE_SIZE_MAX: usize = 100 << 20;

@@ -7,8 +7,10 @@ use ringlog_base::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::groups::GroupCall;
 
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: HeartbeatRequest = call.decode(body)?;

@@ -24,7 +24,9 @@ use ringlog_base::protocol::messages::{
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_control::controller::{AlterConfigs, AlterResource, ConfigChange, ConfigOperation};
 
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: IncrementalAlterConfigsRequest = call.decode(body)?;

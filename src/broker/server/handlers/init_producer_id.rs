@@ -20,9 +20,11 @@ use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::transactions::{Producer, TransactionCall};
 
 use super::topology::Topology;
-use crate::server::authorization::{AclOperation, Resource};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 use crate::server::creators::Creation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 const FENCED_VERSION_MIN: i16 = 4;
 

@@ -9,8 +9,10 @@ use ringlog_base::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_machines::coordinator::groups::GroupCall;
 
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 /// The first version in which an absent protocol name is null instead of empty.
 const NULL_PROTOCOL_VERSION_MIN: i16 = 7;

@@ -7,8 +7,10 @@ use ringlog_base::protocol::messages::leave_group_request::MemberIdentity;
 use ringlog_base::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use ringlog_machines::coordinator::groups::GroupCall;
 
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 const MEMBER_LIST_VERSION_MIN: i16 = 3;
 

@@ -12,9 +12,10 @@ use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::metadata::ConfigResourceType;
 
 use super::config_access::{BROKER_LOGGER, CLIENT_METRICS};
-use crate::server::answer::Answer;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The first version with resource types other than client metrics.
 const TYPES_VERSION_MIN: i16 = 1;

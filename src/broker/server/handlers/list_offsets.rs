@@ -35,8 +35,10 @@ use ringlog_base::protocol::latest::{ListOffsetsRequest, ListOffsetsResponse};
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 use ringlog_machines::partition::{Isolation, OffsetSpec};
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 use crate::shard::{ListOffsetsItem, ListedOffset, TopicView};
 
 /// The first version whose response has the leader epoch.

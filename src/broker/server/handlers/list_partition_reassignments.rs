@@ -23,8 +23,10 @@ use ringlog_machines::metadata::{MetadataImage, TopicImage};
 
 use super::mirrors;
 use super::topology::broker_ids;
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListPartitionReassignmentsRequest = call.decode(body)?;

@@ -15,8 +15,10 @@ use ringlog_machines::coordinator::transactions::{
 use ringlog_machines::coordinator::{NamePattern, WORK_PER_SLICE};
 use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListTransactionsRequest = call.decode(body)?;

@@ -10,7 +10,7 @@ use ringlog_control::controller::{AlterResource, ConfigChange, ConfigOperation};
 
 use super::cluster_access::Rejection;
 use super::config_access::{DELETE, SET};
-use crate::server::loggers::{LEVELS, LOGGER_NAMES, LevelChange, Loggers, ROOT_LOGGER};
+use crate::server::process::loggers::{LEVELS, LOGGER_NAMES, LevelChange, Loggers, ROOT_LOGGER};
 
 /// Kafka's source of a log level.
 const DYNAMIC_BROKER_LOGGER_CONFIG: i8 = 6;

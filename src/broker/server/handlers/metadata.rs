@@ -33,11 +33,12 @@ use ringlog_machines::metadata::{
 };
 
 use super::topology::{NO_BROKER, NoLeader, Topology, broker_ids};
-use crate::server::answer::Answer;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::server::metadata_listings::ListingKey;
-use crate::server::unsent_responses::ResponseClass;
+use crate::server::answer::metadata_listings::ListingKey;
+use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
+use crate::server::response_memory::unsent::ResponseClass;
 
 /// The first version in which clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_VERSION_MIN: i16 = 6;

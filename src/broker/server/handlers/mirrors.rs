@@ -15,8 +15,9 @@ use ringlog_control::controller::MirrorRejection;
 use serde_json::json;
 
 use super::cluster_access::{Rejection, code_of};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
 
 type Tags = BTreeMap<i32, Bytes>;
 

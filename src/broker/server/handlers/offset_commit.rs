@@ -13,8 +13,10 @@ use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::groups::GroupCall;
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 const TOPIC_ID_VERSION_MIN: i16 = 10;
 

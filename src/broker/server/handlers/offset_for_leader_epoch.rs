@@ -12,8 +12,10 @@ use ringlog_base::protocol::messages::offset_for_leader_epoch_response::{
 use ringlog_base::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 use crate::shard::{EpochEnd, EpochEndItem, TopicView};
 
 /// No such epoch.

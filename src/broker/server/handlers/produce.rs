@@ -56,9 +56,10 @@ use ringlog_machines::partition::{Isolation, OffsetSpec};
 
 use super::produce_transaction::{report, transaction_of};
 use super::topology::LeaderHints;
-use crate::server::answer::Answer;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed};
+use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::{CloseReason, malformed};
 use crate::server::quotas::throttle_time_ms;
 use crate::shard::{
     BatchLocation, EntryState, ListOffsetsItem, ProduceBatch, ProduceEntries, ProduceEntry,

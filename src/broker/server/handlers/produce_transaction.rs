@@ -3,8 +3,8 @@
 use ringlog_base::protocol::ProduceBody;
 use ringlog_base::types::{KafkaErrorCode, error_name};
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::Call;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
 use crate::shard::{ProduceEntry, ProduceResult, Transaction};
 
 const ABORTABLE_VERSION_MIN: i16 = 11;

@@ -7,8 +7,10 @@
 use ringlog_base::protocol::CheckedBody;
 use ringlog_base::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::server::telemetry::serve;
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::telemetry::serve;
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: PushTelemetryRequest = call.decode(body)?;

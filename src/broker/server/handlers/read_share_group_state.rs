@@ -5,7 +5,9 @@ use ringlog_base::protocol::CheckedBody;
 use ringlog_base::protocol::messages::ReadShareGroupStateRequest;
 
 use super::share_access::serve;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     serve::<ReadShareGroupStateRequest>(call, body)

@@ -9,8 +9,10 @@ use ringlog_control::quorum::QuorumRequest;
 use serde_json::json;
 
 use super::cluster_access::code_of;
-use crate::server::authorization::Resource;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::Resource;
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: RemoveRaftVoterRequest = call.decode(body)?;

@@ -6,9 +6,10 @@ use ringlog_base::protocol::{APIS, Api, CheckedBody};
 use ringlog_base::types::KafkaErrorCode;
 
 use super::{api_versions, describe_cluster, produce, sasl_authenticate};
-use crate::server::answer::Answer;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed, ready};
-use crate::server::unsent_responses::ResponseClass;
+use crate::server::answer::{Answer, ReplyFuture, ready};
+use crate::server::call::Call;
+use crate::server::close_reason::{CloseReason, malformed};
+use crate::server::response_memory::unsent::ResponseClass;
 
 macro_rules! routes {
     ($($api:ident => $module:ident,)*) => {
@@ -17,7 +18,7 @@ macro_rules! routes {
             call: Call,
             body: CheckedBody,
         ) -> Result<ReplyFuture, CloseReason> {
-            call.require_authorizer_for_acls()?;
+            call.node.require_authorizer_for_acls(&call.session, &call.header)?;
             if let Some(class) = ResponseClass::of(call.header.api_key) {
                 call.charge.classify(&call.node, class);
             }

@@ -12,8 +12,10 @@ use ringlog_base::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticate
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_base::types::KafkaErrorCode;
 
+use crate::server::answer::ReplyFuture;
 use crate::server::authentication::{delayed, step};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::call::Call;
+use crate::server::close_reason::CloseReason;
 
 pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: SaslAuthenticateRequest = call.decode(body)?;

@@ -12,8 +12,10 @@ use ringlog_base::protocol::messages::{SaslHandshakeRequest, SaslHandshakeRespon
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_base::types::KafkaErrorCode;
 
+use crate::server::answer::ReplyFuture;
 use crate::server::authentication::{delayed, reject};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::call::Call;
+use crate::server::close_reason::CloseReason;
 use crate::server::session::Phase;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {

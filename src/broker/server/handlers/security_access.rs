@@ -15,8 +15,9 @@ use ringlog_settings::security::acl::{
 use serde_json::{Value, json};
 
 use super::cluster_access::Rejection;
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason};
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 /// The code of ANY in each of an ACL filter's enumerations.
 pub(super) const ANY: i8 = 1;

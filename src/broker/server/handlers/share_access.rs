@@ -7,8 +7,10 @@ use ringlog_machines::coordinator::share::{
     SharePartitionKey, ShareStateRequest, StateApi, StateBatch,
 };
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// Passes each partition of a request to its coordinator on this node. The response has a result
 /// for each, in the request's order. As in Kafka, it is empty if the request lacks a group ID or a

@@ -21,7 +21,9 @@ use ringlog_machines::share_partition::SessionRequest;
 use super::group_access::message_of;
 use super::share_requests::{self, AcknowledgeResults, AcknowledgementBatches, leader_for};
 use super::topology::LeaderHints;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ShareAcknowledgeRequest = call.decode(body)?;

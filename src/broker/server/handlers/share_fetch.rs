@@ -44,8 +44,9 @@ use ringlog_settings::config::ShareGroupSettings;
 use super::group_access::message_of;
 use super::share_requests::{self, AcknowledgementBatches, check_partition, leader_for};
 use super::topology::LeaderHints;
-use crate::server::answer::Answer;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::call::Call;
+use crate::server::close_reason::CloseReason;
 use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::shard::{
     AcquireTerms, AcquiredRecords, Capacity, DeferredRecords, ShareSession, ShareWait,
@@ -169,7 +170,7 @@ fn wait_time(request: &ShareFetchRequest) -> Duration {
 
 /// Completes when the broker stops, or when other connections need this one's memory.
 async fn interrupted(call: &Call) {
-    future::or(call.node.connections.stopping(), call.charge.wanted()).await;
+    future::or(call.node.stopping(), call.charge.wanted()).await;
 }
 
 async fn fail(call: Call, failure: Failure, wait_time: Duration) -> Result<Answer, CloseReason> {

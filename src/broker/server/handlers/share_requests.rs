@@ -13,8 +13,9 @@ use ringlog_machines::share_partition::{
 use ringlog_settings::config::ShareGroupSettings;
 
 use super::topology::LeaderHints;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason};
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 use crate::shard::ShareSession;
 
 /// The length of a UUID in its longest notation.

@@ -15,7 +15,7 @@ use ringlog_runtime::io::{TlsRole, explain_tls_error};
 use ringlog_settings::config::{Overrides, StoreKey};
 
 use super::config_access::{DELETE, SET};
-use crate::server::dispatch::Call;
+use crate::server::call::Call;
 
 /// What a resource does to this broker's stores.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

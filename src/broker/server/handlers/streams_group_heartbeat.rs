@@ -17,8 +17,10 @@ use ringlog_machines::metadata::{is_internal_topic, validate_topic_name};
 use ringlog_settings::config::RESTORED_FROM;
 
 use super::group_access::message_of;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The partitions after which a heartbeat leaves further topics to the next one.
 const CREATED_PARTITIONS_MAX: i32 = 1000;

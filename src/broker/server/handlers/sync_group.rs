@@ -7,8 +7,10 @@ use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::Failure;
 use ringlog_machines::coordinator::groups::GroupCall;
 
-use crate::server::authorization::AclOperation;
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::AclOperation;
+use crate::server::close_reason::CloseReason;
 
 /// The first version that must name the protocol (KIP-559).
 const PROTOCOL_VERSION_MIN: i16 = 5;

@@ -12,9 +12,10 @@ use serde_json::{Value, json};
 
 use super::cluster_access::{Outcome, Rejection, code_of};
 use super::security_access::{Checked, text};
-use crate::server::authorization::Resource;
-use crate::server::delegation_tokens::DelegationTokens;
-use crate::server::dispatch::{Call, CloseReason};
+use crate::server::call::Call;
+use crate::server::call::authorization::Resource;
+use crate::server::close_reason::CloseReason;
+use crate::server::security::delegation_tokens::DelegationTokens;
 
 /// Kafka's times in a response to a request that the broker itself rejects.
 pub(super) const NO_TIME: Timestamp = -1;

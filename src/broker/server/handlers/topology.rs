@@ -8,7 +8,7 @@ use ringlog_base::protocol::messages::BrokerId;
 use ringlog_base::types::{LeaderEpoch, NodeId, TopicIdPartition};
 use ringlog_machines::metadata::{MetadataImage, PartitionImage};
 
-use crate::server::dispatch::Call;
+use crate::server::call::Call;
 
 pub(super) const NO_BROKER: BrokerId = BrokerId(-1);
 

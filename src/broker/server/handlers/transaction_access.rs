@@ -6,8 +6,8 @@ use ringlog_base::protocol::StrBytes;
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::transactions::{Producer, TransactionCall, TransactionResponse};
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::Call;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
 
 impl Call {
     pub(super) fn authorize_transaction(

@@ -23,8 +23,10 @@ use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::groups::{GroupCall, GroupRequest};
 
 use super::offset_commit::{keep_known, merge, with_error};
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 use crate::shard::Transaction;
 
 /// Older clients fail on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).

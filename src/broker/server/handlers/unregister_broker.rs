@@ -10,8 +10,10 @@ use ringlog_control::controller::ClusterRequest;
 use serde_json::json;
 
 use super::cluster_access::code_of;
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: UnregisterBrokerRequest = call.decode(body)?;

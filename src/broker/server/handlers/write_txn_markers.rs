@@ -23,8 +23,10 @@ use ringlog_base::protocol::latest::write_txn_markers_response::{
 use ringlog_base::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 
-use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::answer::ReplyFuture;
+use crate::server::call::Call;
+use crate::server::call::authorization::{AclOperation, Resource};
+use crate::server::close_reason::CloseReason;
 
 /// The request has no timeout of its own. This is Kafka's default `request.timeout.ms`.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -48,12 +48,12 @@ impl Affinity {
     }
 
     /// Returns whether the connection gains from staying `here`, whatever its load.
-    pub(super) fn holds_on(&self, here: ShardId) -> bool {
+    pub(in crate::server) fn holds_on(&self, here: ShardId) -> bool {
         self.owner() == Some(here)
     }
 
     /// Returns the shard to move to, if it is not `here`. The next move needs a new streak.
-    pub(super) fn take_destination(&self, here: ShardId) -> Option<ShardId> {
+    pub(in crate::server) fn take_destination(&self, here: ShardId) -> Option<ShardId> {
         let owner = self.owner().filter(|&owner| owner != here)?;
         self.streak.set(None);
         Some(owner)

@@ -27,7 +27,7 @@ const MEASURED_TIME_MIN: Duration = Duration::from_millis(500);
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// The loads of all shards. Shared by them.
-pub(super) struct Board {
+pub(in crate::server) struct Board {
     /// For each shard, the sum of the [`Weight`]s that are assigned to it.
     loads: Box<[AtomicU64]>,
     /// `None` for a shard without connections. The lock also orders the shards' decisions.
@@ -41,7 +41,7 @@ struct Report {
 }
 
 impl Board {
-    pub(super) fn new(shard_count: usize) -> Arc<Board> {
+    pub(in crate::server) fn new(shard_count: usize) -> Arc<Board> {
         Arc::new(Board {
             loads: (0..shard_count).map(|_| AtomicU64::new(0)).collect(),
             reports: Mutex::new(vec![None; shard_count]),
@@ -90,16 +90,16 @@ impl Weight {
         self.history.unsampled_size += size as u64;
     }
 
-    pub(super) fn shard(&self) -> ShardId {
+    pub(in crate::server) fn shard(&self) -> ShardId {
         self.shard
     }
 
     /// Returns whether the connection may move to its partition, which would undo a placement.
-    pub(super) fn may_follow_partition(&self) -> bool {
+    pub(in crate::server) fn may_follow_partition(&self) -> bool {
         !self.history.is_placed
     }
 
-    pub(super) fn assign_to(&mut self, shard: ShardId) {
+    pub(in crate::server) fn assign_to(&mut self, shard: ShardId) {
         let load = self.load;
         self.set_load(0);
         self.shard = shard;
@@ -170,14 +170,14 @@ impl Drop for Weight {
 }
 
 /// A connection at a sample.
-pub(super) struct Sampled<'a> {
-    pub(super) weight: &'a RefCell<Weight>,
+pub(in crate::server) struct Sampled<'a> {
+    pub(in crate::server) weight: &'a RefCell<Weight>,
     /// Otherwise it only counts towards its shard's load.
-    pub(super) may_move: bool,
+    pub(in crate::server) may_move: bool,
 }
 
 /// Each shard has one.
-pub(super) struct Balancer {
+pub(in crate::server) struct Balancer {
     board: Arc<Board>,
     here: ShardId,
     sampled_at: Monotonic,
@@ -186,7 +186,7 @@ pub(super) struct Balancer {
 }
 
 impl Balancer {
-    pub(super) fn new(board: &Arc<Board>, here: ShardId) -> Balancer {
+    pub(in crate::server) fn new(board: &Arc<Board>, here: ShardId) -> Balancer {
         Balancer {
             board: Arc::clone(board),
             here,
@@ -196,7 +196,7 @@ impl Balancer {
     }
 
     /// Returns the weight of a new connection on this shard.
-    pub(super) fn new_weight(&self, now: Monotonic, is_encrypted: bool) -> Weight {
+    pub(in crate::server) fn new_weight(&self, now: Monotonic, is_encrypted: bool) -> Weight {
         Weight {
             board: Arc::clone(&self.board),
             shard: self.here,
@@ -212,7 +212,7 @@ impl Balancer {
 
     /// Measures all connections of this shard, and assigns at most one to another shard.
     /// `busy_time` is the shard's CPU time so far.
-    pub(super) fn sample<'a>(
+    pub(in crate::server) fn sample<'a>(
         &mut self,
         now: Monotonic,
         busy_time: Duration,

@@ -26,7 +26,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// The usage of the clients that share one limit.
-pub(super) struct Bucket {
+pub(in crate::server) struct Bucket {
     /// Bytes, seconds or connections per second.
     rate: f64,
     /// How far clients may be ahead of the rate.
@@ -37,7 +37,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     /// Adds usage, and returns how long the client must pause.
-    pub(super) fn charge(&self, now: Monotonic, amount: f64) -> Duration {
+    pub(in crate::server) fn charge(&self, now: Monotonic, amount: f64) -> Duration {
         let cost = Duration::try_from_secs_f64(amount / self.rate).unwrap_or(DEBT_MAX);
         let mut paid_at = lock(&self.paid_at);
         let owed = paid_at.since(now).saturating_add(cost).min(DEBT_MAX);
@@ -46,11 +46,11 @@ impl Bucket {
     }
 
     /// Returns how long a client would have to pause now.
-    pub(super) fn excess(&self, now: Monotonic) -> Duration {
+    pub(in crate::server) fn excess(&self, now: Monotonic) -> Duration {
         lock(&self.paid_at).since(now).saturating_sub(self.burst)
     }
 
-    pub(super) fn amount_in(&self, time: Duration) -> f64 {
+    pub(in crate::server) fn amount_in(&self, time: Duration) -> f64 {
         self.rate * time.as_secs_f64()
     }
 }
@@ -66,7 +66,7 @@ struct Table {
 
 pub(in crate::server) struct QuotaBuckets {
     /// `quota.window.size.seconds`
-    pub(super) window: Duration,
+    pub(in crate::server) window: Duration,
     burst: Duration,
     table: Mutex<Table>,
 }
@@ -107,7 +107,7 @@ impl QuotaBuckets {
         Ok(())
     }
 
-    pub(super) fn get(
+    pub(in crate::server) fn get(
         &self,
         now: Monotonic,
         kind: QuotaKind,

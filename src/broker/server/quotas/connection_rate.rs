@@ -14,7 +14,7 @@ use ringlog_runtime::io::{Notify, Reactor};
 use ringlog_settings::config::BrokerConfig;
 
 use super::buckets::{Bucket, QuotaBuckets};
-use crate::server::origin::{Origin, Origins};
+use crate::server::listeners::origin::{Origin, Origins};
 use crate::shard::{Incoming, Shard};
 
 /// Connections that wait on one listener.

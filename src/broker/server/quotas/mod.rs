@@ -9,4 +9,4 @@ mod throttle;
 
 pub(super) use buckets::QuotaBuckets;
 pub(super) use connection_rate::ConnectionRate;
-pub(super) use throttle::{Meter, Throttle, throttle_time_ms};
+pub(super) use throttle::{Meter, PAUSE_MAX, Throttle, throttle_time_ms};

@@ -15,4 +15,5 @@ mod shared;
 mod tests;
 
 pub(super) use null_metrics::replace_null_metrics;
-pub(super) use shared::{Telemetry, serve};
+pub(super) use registry::{Caller, Registry};
+pub(super) use shared::Telemetry;

@@ -27,13 +27,13 @@ type Stored = Arc<BTreeMap<Arc<str>, Arc<Overrides>>>;
 
 /// The sender and the time of a request.
 pub(in crate::server) struct Caller {
-    pub(super) instance_id: Uuid,
-    pub(super) client_id: String,
+    pub(in crate::server) instance_id: Uuid,
+    pub(in crate::server) client_id: String,
     /// Its name and version.
-    pub(super) software: [String; 2],
-    pub(super) peer: SocketAddr,
-    pub(super) now: Monotonic,
-    pub(super) now_ms: Timestamp,
+    pub(in crate::server) software: [String; 2],
+    pub(in crate::server) peer: SocketAddr,
+    pub(in crate::server) now: Monotonic,
+    pub(in crate::server) now_ms: Timestamp,
 }
 
 /// The union of the subscriptions that match a client.
@@ -72,7 +72,7 @@ impl Registry {
         }
     }
 
-    pub(super) fn configure(&mut self, stored: Stored) {
+    pub(in crate::server) fn configure(&mut self, stored: Stored) {
         if stored == self.stored {
             return;
         }
