@@ -55,8 +55,7 @@ pub(crate) use kernel::items::{
 pub use kernel::lifecycle::ServerStart;
 pub use kernel::metadata::state::TopicView;
 pub use kernel::progress::{StartupProgress, StartupState};
-pub(crate) use kernel::replicas::describe::RemoteLogs;
-pub use kernel::replicas::describe::{DescribedLogDir, LogSize};
+pub(crate) use kernel::replicas::describe::{DescribedLogDir, LogSize};
 pub(crate) use kernel::replicas::enlistment::Transaction;
 pub use kernel::replicas::leader_epochs::EpochEnd;
 pub(crate) use kernel::replicas::moves::MoveProgress;

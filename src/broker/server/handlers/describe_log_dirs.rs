@@ -27,7 +27,7 @@ use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;
 use crate::server::call::authorization::{AclOperation, Resource};
 use crate::server::close_reason::CloseReason;
-use crate::shard::{DescribedLogDir, LogSize, MoveProgress, RemoteLogs};
+use crate::shard::{DescribedLogDir, LogSize, MoveProgress};
 
 /// A size that is not known.
 const UNKNOWN_BYTES: i64 = -1;
@@ -43,8 +43,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let asked = request.topics.as_deref().map(|topics| asked(&call, topics));
         let mut moves = call.node.shard.moves().await.ok_or(CloseReason::Stopping)?;
         moves.retain(|(of, _)| asked.as_ref().is_none_or(|asked| asked.contains(of)));
-        let described = call.node.shard.describe_local_and_remote_logs(asked).await;
-        let (mut described, remote_logs) = described.ok_or(CloseReason::Stopping)?;
+        let described = call.node.shard.describe_log_dirs(asked).await;
+        let mut described = described.ok_or(CloseReason::Stopping)?;
         let moves = moves.into_iter().map(|(_, progress)| progress).collect();
         let futures = add_moves(&mut described, moves);
         let settings = call.node.shard.broker_settings();
@@ -53,7 +53,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             .zip(futures)
             .map(|(described, futures)| {
                 let is_cordoned = settings.is_cordoned(&described.state.path);
-                let result = result(described, futures, &remote_logs).with_is_cordoned(is_cordoned);
+                let result = result(described, futures).with_is_cordoned(is_cordoned);
                 call.count_error(KafkaErrorCode::from_code(result.error_code));
                 result
             });
@@ -98,11 +98,7 @@ fn add_moves(described: &mut [DescribedLogDir], moves: Vec<MoveProgress>) -> Vec
     futures
 }
 
-fn result(
-    described: DescribedLogDir,
-    futures: Vec<LogSize>,
-    remote_logs: &RemoteLogs,
-) -> DescribeLogDirsResult {
+fn result(described: DescribedLogDir, futures: Vec<LogSize>) -> DescribeLogDirsResult {
     let state = described.state;
     let result = DescribeLogDirsResult::default().with_log_dir(absolute(&state.path));
     if state.offline.is_some() {
@@ -113,17 +109,13 @@ fn result(
     }
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     result
-        .with_topics(topics(described.logs, futures, remote_logs))
+        .with_topics(topics(described.logs, futures))
         .with_total_bytes(bytes(state.total_bytes))
         .with_usable_bytes(bytes(state.free_bytes))
 }
 
 /// Groups the logs by topic, sorted by name and partition index.
-fn topics(
-    current: Vec<LogSize>,
-    futures: Vec<LogSize>,
-    remote_logs: &RemoteLogs,
-) -> Vec<DescribeLogDirsTopic> {
+fn topics(current: Vec<LogSize>, futures: Vec<LogSize>) -> Vec<DescribeLogDirsTopic> {
     let mut logs: Vec<_> = current.into_iter().map(|log| (log, false)).collect();
     logs.extend(futures.into_iter().map(|log| (log, true)));
     logs.sort_by(|a, b| a.0.partition.cmp(&b.0.partition));
@@ -134,7 +126,7 @@ fn topics(
             .with_partition_size(i64::try_from(log.size).unwrap_or(i64::MAX))
             .with_offset_lag(log.offset_lag)
             .with_is_future_key(is_future);
-        if let Some(remote) = remote_logs.get(&log.partition).filter(|_| !is_future) {
+        if let Some(remote) = &log.remote {
             partition.unknown_tagged_fields = remote.to_tags();
         }
         topics

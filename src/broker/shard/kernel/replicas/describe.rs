@@ -1,6 +1,6 @@
 //! Describes the sizes and producers of logs for admin requests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,25 +15,24 @@ use crate::shard::kernel::directories::LogDirState;
 
 /// A log and its size.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LogSize {
-    pub partition: TopicPartition,
+pub(crate) struct LogSize {
+    pub(crate) partition: TopicPartition,
     /// The index of the log's directory in `log.dirs`.
-    pub directory: usize,
+    pub(crate) directory: usize,
     /// The size of the records, in bytes.
-    pub size: u64,
+    pub(crate) size: u64,
     /// How far the log end offset lags the high watermark; 0 for a leader.
-    pub offset_lag: Offset,
+    pub(crate) offset_lag: Offset,
+    /// Set for a replica of a tiered topic.
+    pub(crate) remote: Option<RemoteLog>,
 }
 
 /// A log directory and its logs.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DescribedLogDir {
-    pub state: LogDirState,
-    pub logs: Vec<LogSize>,
+pub(crate) struct DescribedLogDir {
+    pub(crate) state: LogDirState,
+    pub(crate) logs: Vec<LogSize>,
 }
-
-/// The replicas of tiered topics.
-pub(crate) type RemoteLogs = BTreeMap<TopicPartition, RemoteLog>;
 
 /// A partition's producers, or the reason why it is not served.
 pub(in crate::shard) type Producers = Result<Vec<ProducerEntry>, KafkaErrorCode>;
@@ -41,19 +40,10 @@ pub(in crate::shard) type Producers = Result<Vec<ProducerEntry>, KafkaErrorCode>
 impl Shard {
     /// Describes the log directories in the order of `log.dirs`, with the local logs of the `asked`
     /// partitions, or all logs for `None`. Yields `None` if the broker stops.
-    pub fn describe_log_dirs(
+    pub(crate) fn describe_log_dirs(
         &self,
         asked: Option<BTreeSet<TopicIdPartition>>,
     ) -> impl Future<Output = Option<Vec<DescribedLogDir>>> + use<> {
-        let described = self.describe_local_and_remote_logs(asked);
-        async move { Some(described.await?.0) }
-    }
-
-    /// As [`Shard::describe_log_dirs`]. Also returns the remote sizes of tiered partitions.
-    pub(crate) fn describe_local_and_remote_logs(
-        &self,
-        asked: Option<BTreeSet<TopicIdPartition>>,
-    ) -> impl Future<Output = Option<(Vec<DescribedLogDir>, RemoteLogs)>> + use<> {
         let asked = asked.map(Arc::new);
         let replies = self.core.shard_ids().map(|shard| {
             let asked = asked.clone();
@@ -69,15 +59,12 @@ impl Shard {
                 logs: Vec::new(),
             });
             let mut described: Vec<_> = described.collect();
-            let mut remote_logs = RemoteLogs::new();
             for reply in replies {
-                let (sizes, remote) = reply.await?;
-                remote_logs.extend(remote);
-                for log in sizes {
+                for log in reply.await? {
                     described[log.directory].logs.push(log);
                 }
             }
-            Some((described, remote_logs))
+            Some(described)
         }
     }
 
@@ -92,11 +79,11 @@ impl Shard {
 
 pub(in crate::shard) fn log_sizes(
     core: &Rc<Core>,
-    to: ReplyTo<(Vec<LogSize>, RemoteLogs)>,
+    to: ReplyTo<Vec<LogSize>>,
     asked: Option<&BTreeSet<TopicIdPartition>>,
 ) {
     let directories = core.opened_directories();
-    let (mut sizes, mut remote_logs) = (Vec::new(), RemoteLogs::new());
+    let mut sizes = Vec::new();
     for replica in core.replicas.open.borrow().values() {
         let log = replica.log();
         if asked.is_some_and(|asked| !asked.contains(&replica.partition())) {
@@ -106,21 +93,21 @@ pub(in crate::shard) fn log_sizes(
         let found = opened.find(|(_, directory)| directory.path() == log.directory());
         let (directory, _) = found.expect("a log is in a directory that was opened");
         let high_watermark = replica.leader_high_watermark();
+        let settings = core.topic_config(replica.partition().topic_id);
+        let remote = settings.is_some_and(|it| it.has_history()).then(|| {
+            let mut remote = RemoteLog::default();
+            remote.size = replica.remote_size();
+            remote
+        });
         sizes.push(LogSize {
             partition: log.partition().clone(),
             directory: *directory,
             size: log.size_in_bytes(),
             offset_lag: (high_watermark - log.state().log_end_offset).max(0),
+            remote,
         });
-        let settings = core.topic_config(replica.partition().topic_id);
-        if settings.is_some_and(|it| it.has_history()) {
-            let size = replica.remote_size();
-            let mut remote = RemoteLog::default();
-            remote.size = size;
-            remote_logs.insert(log.partition().clone(), remote);
-        }
     }
-    core.answer(to, (sizes, remote_logs));
+    core.answer(to, sizes);
 }
 
 pub(in crate::shard) fn producers(

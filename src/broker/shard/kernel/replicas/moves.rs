@@ -289,6 +289,7 @@ pub(in crate::shard) fn describe(core: &Core, to: ReplyTo<Vec<(TopicIdPartition,
             directory: paths.position(|path| path == log.directory())?,
             size: log.size_in_bytes(),
             offset_lag,
+            remote: None,
         })
     };
     let describe = |it: &Rc<Move>| {
