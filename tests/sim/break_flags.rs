@@ -65,7 +65,7 @@ fn noticed_at(promise: BrokenPromise, mut seeds: impl Iterator<Item = u64>) -> O
             },
             broken: Broken {
                 promise: Some(promise),
-                rule: None,
+                ..Broken::default()
             },
             ..SeedOptions::new(seed)
         };
@@ -94,7 +94,11 @@ fn assert_found(rule: BrokenRule, options: SeedOptions) {
             let promise = None;
             let options = SeedOptions {
                 seed,
-                broken: Broken { rule, promise },
+                broken: Broken {
+                    rule,
+                    promise,
+                    ..Broken::default()
+                },
                 ..options
             };
             run_seed(&options).violation

@@ -16,7 +16,7 @@ use ringlog_runtime::io::{
 };
 use ringlog_settings::config::BrokerConfig;
 use ringlog_settings::security::listener::ListenerSecurity;
-use ringlog_storage::log::{BrokenCleaning, BrokenJournal, Landmarks};
+use ringlog_storage::log::Landmarks;
 
 use super::acceptor::{Acceptor, IpLimits, THROTTLED_COUNT_MAX, Told, Waiting};
 use super::answer::metadata_listings::{ListingCache, Listings};
@@ -48,8 +48,8 @@ use super::security::handshakes::Handshakes;
 use super::security::loader::{BrokerSecurity, SecurityLoader};
 use super::telemetry::Telemetry;
 use crate::shard::{
-    Broken, BrokenReplication, ImageLog, Incoming, LogDirState, Opened, RandomMoves, ServerEvent,
-    ServerStart, Shard, ShardError, ShardPlan, Sockets, StartupProgress,
+    Broken, ImageLog, Incoming, LogDirState, Opened, RandomMoves, ServerEvent, ServerStart, Shard,
+    ShardError, ShardPlan, Sockets, StartupProgress,
 };
 
 /// How long connections may take to send their last responses at shutdown.
@@ -139,30 +139,6 @@ impl BrokerPlan {
     pub fn instrumented(self, broken: Broken, landmarks: Landmarks) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.instrumented(broken, landmarks),
-            ..self
-        }
-    }
-
-    /// For simulations only: breaks a rule of the journal.
-    pub fn with_broken_journal(self, broken: Option<BrokenJournal>) -> BrokerPlan {
-        BrokerPlan {
-            shards: self.shards.with_broken_journal(broken),
-            ..self
-        }
-    }
-
-    /// For simulations only: breaks a rule of compaction.
-    pub fn with_broken_cleaning(self, broken: Option<BrokenCleaning>) -> BrokerPlan {
-        BrokerPlan {
-            shards: self.shards.with_broken_cleaning(broken),
-            ..self
-        }
-    }
-
-    /// For simulations only: breaks a rule of replication.
-    pub fn with_broken_replication(self, broken: Option<BrokenReplication>) -> BrokerPlan {
-        BrokerPlan {
-            shards: self.shards.with_broken_replication(broken),
             ..self
         }
     }

@@ -22,7 +22,7 @@ use ringlog_runtime::io::sim::{
     FaultCounts, FaultPlan, MachineId, ProcessId, Random, STUCK_DISK_DURATION_MAX, SimOptions,
     Simulation,
 };
-use ringlog_storage::log::{BrokenCleaning, BrokenJournal, Landmark};
+use ringlog_storage::log::Landmark;
 
 use super::checker::Invariant;
 use super::clients::{Cast, inspect, run_clients};
@@ -131,9 +131,7 @@ pub(super) struct Driver {
     names: Random,
     swarm: Swarm,
     shard_moves: ShardMoves,
-    broken: Broken,
-    pub(super) broken_cleaning: Option<BrokenCleaning>,
-    pub(super) broken_journal: Option<BrokenJournal>,
+    pub(super) broken: Broken,
     client_machine: MachineId,
     clients: ProcessId,
     shard_count: u64,
@@ -263,8 +261,6 @@ impl Driver {
             ledger,
             broken: options.broken,
             shard_moves: ShardMoves::of_seed(options.seed),
-            broken_cleaning: None,
-            broken_journal: None,
             client_machine,
             clients,
             shard_count: 0,
@@ -483,9 +479,7 @@ impl Driver {
         let config = self.ledger.scenario.config.clone();
         let plan = BrokerPlan::new(config, shard_count as usize, stop.clone(), Arc::new(report));
         let plan = plan.instrumented(self.broken, self.ledger.landmarks.clone());
-        let plan = plan.with_broken_cleaning(self.broken_cleaning);
-        let plan = plan.with_random_moves(self.shard_moves.0.clone());
-        let mut plan = plan.with_broken_journal(self.broken_journal);
+        let mut plan = plan.with_random_moves(self.shard_moves.0.clone());
         if let Some(store) = self.store() {
             plan = plan.with_store(store.connect(self.ledger.scenario.config.node_id));
         }

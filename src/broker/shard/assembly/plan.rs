@@ -7,7 +7,7 @@ use ringlog_machines::coordinator::MemoryBudget;
 use ringlog_runtime::io::MeshBuilder;
 use ringlog_runtime::io::store::{self, ObjectStore};
 use ringlog_settings::config::BrokerConfig;
-use ringlog_storage::log::{BrokenCleaning, BrokenJournal, Landmarks};
+use ringlog_storage::log::Landmarks;
 
 use crate::shard::balance::RandomMoves;
 use crate::shard::kernel::broken_promise::Broken;
@@ -15,7 +15,6 @@ use crate::shard::kernel::calls::Message;
 use crate::shard::kernel::image_log::ImageLog;
 use crate::shard::kernel::plan::KernelPlan;
 use crate::shard::kernel::progress::StartupProgress;
-use crate::shard::kernel::replication::BrokenReplication;
 use crate::shard::mirror::copy::NodeCopies;
 use crate::shard::share::session::SessionTable;
 use crate::shard::startup::prepare::DirectoryLocks;
@@ -54,24 +53,6 @@ impl ShardPlan {
         }
     }
 
-    /// For simulations only: breaks a rule of compaction.
-    pub(crate) fn with_broken_cleaning(mut self, broken: Option<BrokenCleaning>) -> ShardPlan {
-        self.kernel.cleaner.broken = broken;
-        self
-    }
-
-    /// For simulations only: breaks a rule of the journal.
-    pub(crate) fn with_broken_journal(mut self, broken: Option<BrokenJournal>) -> ShardPlan {
-        self.kernel.journals.broken = broken;
-        self
-    }
-
-    /// For simulations only: breaks a rule of replication.
-    pub(crate) fn with_broken_replication(mut self, broken: Option<BrokenReplication>) -> Self {
-        self.kernel.broken_replication = broken;
-        self
-    }
-
     /// For simulations only: changes the records that a mirror's source returns.
     pub(crate) fn with_source_fault(mut self, fault: fn(&[u8]) -> Bytes) -> ShardPlan {
         self.copies.source_fault = Some(fault);
@@ -92,7 +73,10 @@ impl ShardPlan {
 
     /// For simulations only: sets the injected bugs and the coverage points to count.
     pub fn instrumented(mut self, broken: Broken, landmarks: Landmarks) -> ShardPlan {
-        (self.kernel.broken, self.kernel.landmarks) = (broken, landmarks);
+        self.kernel.broken = broken;
+        self.kernel.cleaner.broken = broken.cleaning;
+        self.kernel.journals.broken = broken.journal;
+        self.kernel.landmarks = landmarks;
         self
     }
 

@@ -6,10 +6,11 @@ use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_formats::log_state::SequenceVerdict;
 use ringlog_machines::partition::{BatchSummary, ProduceResult};
-use ringlog_storage::log::{BrokenRule, Log};
+use ringlog_storage::log::{BrokenCleaning, BrokenJournal, BrokenRule, Log};
 
 use super::core::Core;
 use super::fetch::query::PartitionRead;
+use super::replication::BrokenReplication;
 
 /// A bug injected into a shard. Only tests and the simulator set one, through
 /// [`crate::shard::ShardPlan::instrumented`]; no setting or command can.
@@ -88,6 +89,9 @@ impl BrokenPromise {
 pub struct Broken {
     pub rule: Option<BrokenRule>,
     pub promise: Option<BrokenPromise>,
+    pub cleaning: Option<BrokenCleaning>,
+    pub journal: Option<BrokenJournal>,
+    pub replication: Option<BrokenReplication>,
 }
 
 /// Applies the injected bug to a log that has just been opened.

@@ -29,7 +29,6 @@ use super::replicas::early_rejections::EarlyRejections;
 use super::replicas::producer_budget::ProducerUsage;
 use super::replicas::state::{OfflinePartitions, Replicas};
 use super::replicas::verification::{VerifiedTimes, Verifier};
-use super::replication::BrokenReplication;
 use super::replication::brokers::PeerAddresses;
 use super::replication::push::window::WindowPool;
 use super::replication::state::Replication;
@@ -51,7 +50,6 @@ pub(in crate::shard) struct KernelPlan {
     verified_times: VerifiedTimes,
     early_rejections: EarlyRejections,
     pub(in crate::shard) broken: Broken,
-    pub(in crate::shard) broken_replication: Option<BrokenReplication>,
     throttles: Throttles,
     push_windows: WindowPool,
     peer_addresses: PeerAddresses,
@@ -76,7 +74,6 @@ impl KernelPlan {
             verified_times: VerifiedTimes::new(config.log_dirs.len()),
             early_rejections: EarlyRejections::default(),
             broken: Broken::default(),
-            broken_replication: None,
             throttles: Throttles::default(),
             push_windows: WindowPool::default(),
             peer_addresses: PeerAddresses::default(),
@@ -139,7 +136,7 @@ impl Core {
                 plan.throttles,
                 plan.push_windows,
                 plan.peer_addresses,
-                plan.broken_replication,
+                plan.broken.replication,
             ),
             routing: Routing::default(),
             features,

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use ringlog_base::types::{Monotonic, NodeId};
 use ringlog_broker::server::{BrokerPlan, run_shard};
-use ringlog_broker::shard::{BrokenReplication, Shard, ShardError};
+use ringlog_broker::shard::{Broken, BrokenReplication, Shard, ShardError};
 use ringlog_runtime::io::StopSignal;
 use ringlog_runtime::io::sim::{MachineId, ProcessId, Simulation};
+use ringlog_storage::log::Landmarks;
 
 use super::checker::DataLoss;
 use super::clients::Link;
@@ -151,8 +152,12 @@ impl Cluster {
         let report = move |result: Result<_, ShardError>| {
             reported.store(result.is_ok(), Ordering::Relaxed);
         };
+        let broken = Broken {
+            replication: self.broken,
+            ..Broken::default()
+        };
         let mut plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report))
-            .with_broken_replication(self.broken)
+            .instrumented(broken, Landmarks::default())
             .with_source_fault(imitate_old_format)
             .with_random_moves(self.shard_moves.0.clone())
             .with_image_log(self.shared.images.clone());

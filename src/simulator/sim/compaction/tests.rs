@@ -21,7 +21,7 @@ fn seeds() -> impl Iterator<Item = u64> {
 
 fn run(seed: u64, broken: Option<BrokenCleaning>) -> Outcome {
     let mut driver = Driver::new(&SeedOptions::new(seed));
-    driver.broken_cleaning = broken;
+    driver.broken.cleaning = broken;
     driver.run(SeedOptions::STEPS_DEFAULT);
     driver.outcome()
 }
@@ -37,7 +37,7 @@ fn latest_values_survive_crashes_during_cleaning() {
 fn clean_and_cut_power(seed: u64, broken: Option<BrokenCleaning>) -> Option<Violation> {
     let settings = ["backoff.ms=10", "dedupe.buffer.size=1048576"];
     let mut script = Script::new(seed, &settings.map(|it| format!("log.cleaner.{it}")));
-    script.driver.broken_cleaning = broken;
+    script.driver.broken.cleaning = broken;
     script.spawn(run_client);
     script.wait_until(|ledger| ledger.count_of(State::ValueRemoved) >= 100);
     script.end(Ending::PowerCut);

@@ -1,5 +1,7 @@
 //! A script for each [`BrokenPromise`], and the invariant whose check must then fail.
 
+use ringlog_storage::log::BrokenJournal;
+
 use self::Step::{CorruptLastBatch, End, Send, Wait};
 use super::script::Script;
 use super::*;
@@ -111,7 +113,7 @@ fn a_journal_that_loses_records_is_caught_after_a_power_cut() {
     for flag in [BrokenJournal::SkipsFlush, BrokenJournal::ReplaysNothing] {
         assert_detects(flag, Invariant::Kept.name(), |seed, broken| {
             let mut script = Script::new(seed, &[]);
-            script.driver.broken_journal = broken;
+            script.driver.broken.journal = broken;
             run(script, &steps)
         });
     }

@@ -1,5 +1,7 @@
 use std::path::Path;
 
+use ringlog_storage::log::BrokenJournal;
+
 use super::*;
 
 /// The last brokers of a seed may not fail, whatever the disk did before.
@@ -47,7 +49,7 @@ fn search_finds_a_journal_that_loses_acknowledged_records() {
     for broken in [BrokenJournal::SkipsFlush, BrokenJournal::ReplaysNothing] {
         let is_caught = |seed| {
             let mut driver = super::Driver::new(&crate::sim::SeedOptions::new(seed));
-            driver.broken_journal = Some(broken);
+            driver.broken.journal = Some(broken);
             driver.run(300);
             driver.outcome().violation.is_some()
         };

@@ -83,10 +83,13 @@ impl World {
             reported.get_or_init(|| result.map(drop).map_err(|it| it.to_string()));
         };
         let shard_count = (1 + self.below(2) + self.shard_moves.extra_shard_count()) as usize;
+        let broken = Broken {
+            journal: self.broken,
+            ..Broken::default()
+        };
         let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report))
-            .instrumented(Broken::default(), reports.clone())
-            .with_random_moves(self.shard_moves.0.clone())
-            .with_broken_journal(self.broken);
+            .instrumented(broken, reports.clone())
+            .with_random_moves(self.shard_moves.0.clone());
         let process = self.sim.start(MACHINE, shard_count, |reactor| {
             let running = run_shard(reactor, plan.clone());
             async move { drop(running.await) }
