@@ -414,7 +414,7 @@ fn what_a_broker_cannot_have_is_refused() {
 
 #[test]
 fn security_keys_and_keys_of_missing_listeners_are_not_stored() {
-    let mut driven = Driven::new();
+    let driven = Driven::new();
     let node = driven.controller.config.node_id.to_string();
     let (unknown, read_only) = (
         KafkaErrorCode::INVALID_CONFIG,
@@ -435,9 +435,18 @@ fn security_keys_and_keys_of_missing_listeners_are_not_stored() {
             "broker's listeners",
         ),
     ] {
-        let (code, message) = driven.operate((BROKER, &node), (name, SET, Some("31337")));
-        let message = message.unwrap();
-        assert_eq!(code, expected, "{name}");
+        let request = AlterConfigs {
+            resources: vec![each(BROKER, &node, &[(name, SET, Some("31337"))])],
+            validate_only: false,
+        };
+        // As in a cluster, no broker has validated the store keys.
+        let decision = driven.controller.alter_configs(request, None);
+        assert_eq!(decision.records, []);
+        let ControllerResponse::AlterConfigs(results) = decision.reply else {
+            panic!("{:?}", decision.reply);
+        };
+        let message = results[0].message.as_deref().unwrap();
+        assert_eq!(results[0].error, expected, "{name}");
         assert!(
             message.contains(reason) && !message.contains("31337"),
             "{message}"
