@@ -162,7 +162,7 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
     }
     for entry in &entries {
         match args.json {
-            true => writeln!(out, "{}", entry_json(&target, entry))?,
+            true => writeln!(out, "{}", entry_json(entry))?,
             false => writeln!(out, "{}", line(&target, entry))?,
         }
     }
@@ -175,18 +175,10 @@ fn line(target: &ConfigTarget, entry: &ConfigEntry) -> String {
         true => "(hidden)",
         false => "(not set)",
     });
-    let mut line = format!(
-        "{}={value}\t{}",
-        entry.name,
-        source_name(target, entry.source)
-    );
+    let mut line = format!("{}={value}\t{}", entry.name, source_name(entry.source));
     let others = entry.synonyms.iter().skip(1).map(|synonym| {
         let value = synonym.value.as_deref().unwrap_or("(hidden)");
-        format!(
-            "{}={value} {}",
-            synonym.name,
-            source_name(target, synonym.source)
-        )
+        format!("{}={value} {}", synonym.name, source_name(synonym.source))
     });
     let others: Vec<_> = others.collect();
     // Scripts rely on the two columns of a group's line.
@@ -196,26 +188,22 @@ fn line(target: &ConfigTarget, entry: &ConfigEntry) -> String {
     line
 }
 
-fn source_name(target: &ConfigTarget, source: Option<ConfigSource>) -> &'static str {
-    let otherwise = match target {
-        ConfigTarget::Group(_) => "DYNAMIC_GROUP_CONFIG",
-        _ => "UNKNOWN",
-    };
-    source.map_or(otherwise, ConfigSource::name)
+fn source_name(source: Option<ConfigSource>) -> &'static str {
+    source.map_or("UNKNOWN", ConfigSource::name)
 }
 
-fn entry_json(target: &ConfigTarget, entry: &ConfigEntry) -> Value {
+fn entry_json(entry: &ConfigEntry) -> Value {
     let synonyms = entry.synonyms.iter().map(|synonym| {
         json!({
             "name": synonym.name,
             "value": synonym.value,
-            "source": source_name(target, synonym.source),
+            "source": source_name(synonym.source),
         })
     });
     json!({
         "name": entry.name,
         "value": entry.value,
-        "source": source_name(target, entry.source),
+        "source": source_name(entry.source),
         "read_only": entry.is_read_only,
         "sensitive": entry.is_sensitive,
         "synonyms": synonyms.collect::<Vec<_>>(),
