@@ -100,8 +100,6 @@ metrics! {
         VerifiedBytes, "verified_bytes", Bytes, "Segment bytes read for verification.";
         DiskErrors, "disk_errors", Count, "Failed operations on log directories.";
         SegmentsRolled, "segments_rolled", Count, "Segments rolled.";
-        SegmentsRecycled, "segments_recycled", Count,
-            "Always 0, because files of deleted segments are not reused.";
         MeshMessages, "mesh_messages", Count, "Messages sent to other shards.";
         FetchedBytesSendfile, "fetched_sendfile_bytes", Bytes, "Bytes served by sendfile.";
         FetchedBytesSplice, "fetched_splice_bytes", Bytes, "Bytes served by splice.";
@@ -263,8 +261,6 @@ metrics! {
         ReactorTimers, "reactor_timers", Count, "Pending reactor timers.";
         WriteWindowBytes, "write_window_bytes", Bytes,
             "The bytes that the shard may have outstanding, in all log directories.";
-        JournalRoute, "journal_route", Count,
-            "The power-safe batches that a journal takes: 0 small, 1 medium, 2 large, 3 all.";
         IoDriverEpoll, "io_driver_epoll", Count, "1 if the shard runs on epoll, and 0 on io_uring.";
         BackgroundWaiting, "background_waiting", Count,
             "Background operations waiting for the disk.";

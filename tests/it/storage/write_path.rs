@@ -56,7 +56,6 @@ fn large_batches_survive_a_kill_with_and_without_a_copy() {
         assert!(uncopied.contains(&size), "{setting}: {size}");
         let pooled_size = metrics.sum("ringlog_huge_page_buffer_bytes_total", &[]);
         assert_eq!(pooled_size > 0.0, is_pooled, "{setting}, {rate}");
-        assert_eq!(metrics.sum("ringlog_journal_route", &[]), 0.0);
         // Each of two shards has at least 12 ms of the stated bandwidth.
         assert!(metrics.sum("ringlog_write_window_bytes", &[]) >= 1.5e6);
         broker.kill();

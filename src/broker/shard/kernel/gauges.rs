@@ -90,15 +90,13 @@ impl Core {
     }
 
     fn set_write_gauges(&self) {
-        let (mut window_size, mut route) = (0, 0);
+        let mut window_size = 0;
         for (_, directory) in self.opened_directories() {
             directory.report_traffic();
             window_size += directory.write_window_size();
-            route = route.max(directory.route() as i64);
         }
         self.metrics
             .set_gauge(ShardGauge::WriteWindowBytes, gauge(window_size));
-        self.metrics.set_gauge(ShardGauge::JournalRoute, route);
     }
 
     fn set_stable_offset_gauges(&self) {

@@ -16,9 +16,7 @@ use super::{committer, placing, writer};
 use crate::log::journal::Journals;
 use crate::log::landmark::WritePath;
 use crate::log::log::LogInner;
-use crate::log::schedule::{
-    Alarm, DiskSizes, Ends, FixedRoute, Order, Scheduler, Settings, WriteState,
-};
+use crate::log::schedule::{Alarm, DiskSizes, Ends, Order, Scheduler, Settings, WriteState};
 use crate::log::{DirectoryOptions, Log, LogDirectory, LogError};
 
 type LogScheduler = Scheduler<Weak<LogInner>>;
@@ -74,14 +72,6 @@ impl LogDirectory {
     #[doc(hidden)]
     pub fn write_window_size(&self) -> usize {
         self.scheduler().window() as usize
-    }
-
-    /// Returns the route that is closest to what the journal takes at once.
-    #[doc(hidden)]
-    pub fn route(&self) -> FixedRoute {
-        let is_busy = self.scheduler().is_busy(self.reactor().now());
-        let usual = [FixedRoute::Large, FixedRoute::Small][usize::from(is_busy)];
-        self.journals().fixed_route.unwrap_or(usual)
     }
 
     /// Brings the metrics of the disk and of the scheduler up to date.
