@@ -32,7 +32,7 @@ use super::write::committer::Committer;
 use super::write::flush_file::{FLUSH_FILE_AGE_MAX, examine_disk, flush_file, make_device_flush};
 use super::write::positions::Positions;
 use super::write::scheduling::{self, Scheduling};
-use super::write::shared_disk::SmallWrites;
+use super::write::shared_disk::SharedDisk;
 use super::write::unwritten::{OwnUnwritten, UnwrittenBytes};
 use super::zero_copy::CachedFiles;
 use super::{
@@ -60,7 +60,7 @@ pub struct DirectoryOptions {
     /// Shared with the other shards that have this directory open.
     pub fault: DirectoryFault,
     /// Shared with all shards, and with directories on the same disk.
-    pub small_writes: SmallWrites,
+    pub shared_disk: SharedDisk,
     /// Shared with the other shards that have this directory open.
     pub unwritten: UnwrittenBytes,
     /// Called when the directory has failed on this shard. It must make the other shards call
@@ -83,7 +83,7 @@ impl DirectoryOptions {
             landmarks: Landmarks::default(),
             metrics: ShardMetrics::new(),
             fault: DirectoryFault::default(),
-            small_writes: SmallWrites::default(),
+            shared_disk: SharedDisk::default(),
             unwritten: UnwrittenBytes::default(),
             on_failure: Rc::new(|| {}),
             delete_delay: Duration::from_secs(60),
@@ -160,7 +160,6 @@ impl LogDirectory {
     }
 
     /// Opens a directory whose free space and journals all shards manage together.
-    #[doc(hidden)]
     pub async fn open_shared(
         reactor: &Reactor,
         options: DirectoryOptions,
@@ -262,7 +261,6 @@ impl LogDirectory {
         &self.inner.quarantines
     }
 
-    #[doc(hidden)]
     pub fn metrics(&self) -> &ShardMetrics {
         &self.inner.options.metrics
     }
@@ -317,7 +315,6 @@ impl LogDirectory {
     }
 
     /// Returns the logs that are open now, without keeping those open that it has not reached.
-    #[doc(hidden)]
     pub fn visit_logs(&self) -> impl Iterator<Item = Log> + use<> {
         let logs = Vec::from_iter(self.inner.logs.borrow().values().cloned());
         logs.into_iter()
@@ -363,7 +360,6 @@ impl LogDirectory {
 
     /// Returns whether files that are marked as deleted must stay. A directory that is only full
     /// still removes them, because that frees space.
-    #[doc(hidden)]
     pub fn removes_nothing(&self) -> bool {
         self.inner.is_stopped.get() || self.is_lost()
     }
@@ -396,7 +392,6 @@ impl LogDirectory {
         &self.inner.reactor
     }
 
-    #[doc(hidden)]
     pub fn disk(&self) -> &Disk {
         &self.inner.disk
     }
@@ -438,7 +433,6 @@ impl LogDirectory {
         &self.inner.options.tail_budget
     }
 
-    #[doc(hidden)]
     pub fn caveats(&self) -> &[Caveat] {
         &self.inner.caveats
     }
@@ -631,7 +625,6 @@ impl LogDirectory {
     }
 
     /// Lets large batches be written from the memory that `positions` has chosen for them.
-    #[doc(hidden)]
     pub fn share_positions(&self, positions: &Positions) {
         self.inner.positions.get_or_init(|| positions.clone());
     }
@@ -680,7 +673,6 @@ impl LogDirectory {
     }
 
     /// Shows a future as `work` in the flight recorder.
-    #[doc(hidden)]
     pub fn working<F: Future>(&self, work: Work, future: F) -> Working<F> {
         self.reactor().working(self.metrics(), work, future)
     }

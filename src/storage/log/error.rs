@@ -138,7 +138,6 @@ impl LogError {
 
     /// Returns the error code for clients. Corruption is CORRUPT_MESSAGE, as in Kafka: a consumer
     /// reports that to its user, whereas it would retry KAFKA_STORAGE_ERROR forever.
-    #[doc(hidden)]
     pub fn kafka_code(&self) -> KafkaErrorCode {
         match self {
             LogError::OffsetOutOfRange { .. } => KafkaErrorCode::OFFSET_OUT_OF_RANGE,

@@ -52,7 +52,6 @@ impl LogDirectory {
     /// Durably raises the directory to format version 2. Call it before writing anything that
     /// version 1 lacks, and write nothing if it fails. It is idempotent, any shard may call it, and
     /// later calls on the same shard do no I/O. A higher version is kept.
-    #[doc(hidden)]
     pub async fn raise_format_version(&self) -> Result<(), LogError> {
         let state = self.format_state();
         let _turn = state.raising.acquire(1).await;

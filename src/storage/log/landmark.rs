@@ -175,7 +175,6 @@ impl Landmarks {
     }
 
     /// Returns how often each write path was taken, by its name.
-    #[doc(hidden)]
     pub fn path_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         WritePath::ALL.into_iter().map(|(path, name)| {
             let count = |kept: &Kept| kept.path_counts[path as usize].load(Ordering::Relaxed);
@@ -202,7 +201,6 @@ impl Landmarks {
     }
 
     /// Returns the files of unclaimed batches that were logged.
-    #[doc(hidden)]
     pub fn kept_files(&self) -> Vec<PathBuf> {
         self.kept.as_deref().map_or(Vec::new(), |kept| {
             kept.files

@@ -337,7 +337,6 @@ impl Log {
     }
 
     /// Opens a log like [`Log::open`], and classifies a failure by its remedy.
-    #[doc(hidden)]
     pub async fn open_with_cause(
         directory: &LogDirectory,
         options: OpenLog,
@@ -377,13 +376,11 @@ impl Log {
         self.inner.state.borrow_mut()
     }
 
-    #[doc(hidden)]
     pub fn prefetch(&self) {
         prefetch(Rc::as_ptr(&self.inner));
     }
 
     /// Prefetches what the next append changes. It waits for [`Log::prefetch`].
-    #[doc(hidden)]
     pub fn prefetch_end(&self) {
         let core = self.inner.core.borrow();
         core.tail.prefetch_end();
@@ -412,7 +409,6 @@ impl Log {
     }
 
     /// Like [`Log::append`].
-    #[doc(hidden)]
     pub fn append_borrowed(&self, batch: &BorrowedBatch<'_>) {
         if self.inner.check_open().is_err() {
             return;
@@ -514,7 +510,6 @@ impl Log {
     }
 
     /// Returns the number of batches that were appended since the log was opened.
-    #[doc(hidden)]
     pub fn appended_batch_count(&self) -> u64 {
         self.inner.core.borrow().tail.next_number()
     }
@@ -529,7 +524,6 @@ impl Log {
     }
 
     /// Changes whenever the batch at an existing offset may be replaced by a different one.
-    #[doc(hidden)]
     pub fn generation(&self) -> u64 {
         self.inner.generation.get()
     }
@@ -611,23 +605,8 @@ impl Log {
         super::read::verification::verify(&self.inner, pace).await
     }
 
-    /// Raises the log start offset to the oldest segment that retention keeps, but not above
-    /// `high_watermark`. Returns whether it rose, in which case it is durable. `now` is compared
-    /// with the records' timestamps.
-    pub async fn apply_retention(
-        &self,
-        high_watermark: Offset,
-        now: Timestamp,
-    ) -> Result<bool, LogError> {
-        match self.expiry(high_watermark, Some(now)).await?.end {
-            Some(end) => self.raise_log_start(end).await,
-            None => Ok(false),
-        }
-    }
-
     /// Returns what the log's retention settings remove, without moving the start. It rolls the
     /// active segment if that has expired too. Without `now`, only the size limit applies.
-    #[doc(hidden)]
     pub async fn expiry(
         &self,
         high_watermark: Offset,

@@ -25,7 +25,6 @@ struct Target {
 
 impl LogDirectory {
     /// Returns whether the directory rejects records until space is freed.
-    #[doc(hidden)]
     pub fn is_at_reserve(&self) -> bool {
         self.space_budget().level() == SpaceLevel::Full
     }

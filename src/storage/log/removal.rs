@@ -120,7 +120,6 @@ pub(super) struct Removals {
 
 impl LogDirectory {
     /// Sets the most that one step frees of a deleted file.
-    #[doc(hidden)]
     pub fn limit_removal_steps(&self, size_max: u64) {
         self.removals().pace.set(Pace::up_to(size_max));
     }

@@ -225,7 +225,10 @@ impl Actor {
             let end = shared.model.borrow().end();
             shared.raised.set(false);
             let before = log.state().log_start_offset;
-            let moved = log.apply_retention(high_watermark, now).await?;
+            let moved = match log.expiry(high_watermark, Some(now)).await?.end {
+                Some(end) => log.raise_log_start(end).await?,
+                None => false,
+            };
             let start = log.state().log_start_offset;
             if moved && !shared.raised.get() {
                 let mut model = shared.model.borrow_mut();

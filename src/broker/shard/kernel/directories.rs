@@ -24,8 +24,8 @@ use ringlog_control::controller::{DirectorySpace, ReplicaFault};
 use ringlog_machines::metadata::PartitionImage;
 use ringlog_runtime::io::{DiskFacts, SharedSemaphore};
 use ringlog_storage::log::{
-    DirectoryFault, DirectoryOptions, DirectoryState, Landmark, LogDirectory, LogError,
-    SmallWrites, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes, default_reserve,
+    DirectoryFault, DirectoryOptions, DirectoryState, Landmark, LogDirectory, LogError, SharedDisk,
+    SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes, default_reserve,
 };
 
 use super::broken_promise::BrokenPromise;
@@ -93,7 +93,7 @@ pub(in crate::shard) struct DirectoryPlan {
     /// `None` if it could not be read.
     pub(in crate::shard) directory_id: Option<DirectoryId>,
     pub(in crate::shard) fault: DirectoryFault,
-    pub(in crate::shard) small_writes: SmallWrites,
+    pub(in crate::shard) shared_disk: SharedDisk,
     pub(in crate::shard) unwritten: UnwrittenBytes,
     /// The background I/O of all shards, unless each has its own budget.
     background: Option<SharedSemaphore>,
@@ -262,7 +262,7 @@ impl Core {
         self: &Rc<Core>,
         prepared: &[PreparedDirectory],
     ) -> Result<Arc<[DirectoryPlan]>, ShardError> {
-        let mut by_disk: BTreeMap<Option<u64>, SmallWrites> = BTreeMap::new();
+        let mut by_disk: BTreeMap<Option<u64>, SharedDisk> = BTreeMap::new();
         let mut claims = BTreeMap::new();
         let mut directories = Directories::default();
         for (index, prepared) in prepared.iter().enumerate() {
@@ -271,12 +271,12 @@ impl Core {
                 .clone()
                 .map(|it| self.journals.flush_fault(*it))
                 .collect();
-            let small_writes = by_disk.entry(disks.copied().next()).or_default().clone();
+            let shared_disk = by_disk.entry(disks.copied().next()).or_default().clone();
             let mut plan = DirectoryPlan {
                 path: prepared.path.clone(),
                 directory_id: prepared.directory_id,
                 fault: DirectoryFault::on(flushes),
-                small_writes,
+                shared_disk,
                 unwritten: UnwrittenBytes::default(),
                 background: (self.config.io_budgets())
                     .shared_background(self.reactor.shard_count())
@@ -384,7 +384,7 @@ impl Core {
                 .landmarks
                 .silenced(self.breaks(BrokenPromise::HidesCuts)),
             fault: plan.fault.clone(),
-            small_writes: plan.small_writes.clone(),
+            shared_disk: plan.shared_disk.clone(),
             unwritten: plan.unwritten.clone(),
             on_failure: Rc::new(move || {
                 if let Some(core) = failed.upgrade() {
@@ -591,7 +591,7 @@ impl Shard {
         let directories = self.core.directories.borrow();
         let plans = directories.plans.iter();
         plans
-            .map(|it| (it.path.display().to_string(), it.small_writes.report()))
+            .map(|it| (it.path.display().to_string(), it.shared_disk.report()))
             .collect()
     }
 

@@ -301,7 +301,6 @@ impl Log {
 
     /// Returns the aborted transactions that overlap `offsets`, in the order of their markers, or
     /// `None` if that needs a read from disk.
-    #[doc(hidden)]
     pub fn loaded_aborts(&self, offsets: &Range<Offset>) -> Option<Vec<AbortedTransaction>> {
         let mut found = Vec::new();
         for segment in self.segments_with_aborts(offsets) {
@@ -314,7 +313,6 @@ impl Log {
     /// read earlier only if [`Log::has_same_batches`] holds afterwards.
     ///
     /// **Invariant:** the caller awaits it to its end.
-    #[doc(hidden)]
     pub async fn aborts(
         &self,
         offsets: &Range<Offset>,
@@ -332,7 +330,6 @@ impl Log {
     }
 
     /// Returns whether the log still has the batches that it had in `offsets` in `generation`.
-    #[doc(hidden)]
     pub fn has_same_batches(&self, generation: u64, offsets: &Range<Offset>) -> bool {
         offsets.start >= self.inner.state.borrow().log_start_offset
             && self.is_unchanged_since(generation, offsets.clone())

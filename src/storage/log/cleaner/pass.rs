@@ -41,7 +41,6 @@ impl Log {
     /// stay in effect. [`LogError::Closed`] means that the pass was cancelled.
     ///
     /// **Invariant:** the caller awaits it to its end.
-    #[doc(hidden)]
     pub async fn clean(&self, request: &CleanRequest<'_>) -> Result<Option<CleanReport>, LogError> {
         let log = &self.inner;
         if log.suspends_cleaning() {

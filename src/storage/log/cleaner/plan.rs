@@ -69,7 +69,6 @@ fn total_size(segments: &[Rc<Segment>]) -> u64 {
 
 impl Log {
     /// Whether compaction may have removed a record because of one at or after `offset`.
-    #[doc(hidden)]
     pub fn is_compacted_beyond(&self, offset: Offset) -> bool {
         let core = self.inner.core.borrow();
         let mut manifests = core.segments.values().filter_map(|it| it.manifest.get());
@@ -187,7 +186,6 @@ async fn roll_if_overdue(job: &Job<'_>, now: Timestamp) -> Result<(), LogError> 
 
 impl Log {
     /// Returns the bytes of the sealed segments that are not completely cleaned.
-    #[doc(hidden)]
     pub fn dirty_size(&self) -> u64 {
         let segments = sealed_segments(&self.inner, Offset::MAX);
         let first_dirty = first_dirty_offset(&self.inner, &segments);

@@ -72,12 +72,10 @@ struct DetachedCore {
 impl Log {
     /// Makes appends bypass the journal, cancels compaction, and suspends periodic checkpoints and
     /// verification.
-    #[doc(hidden)]
     pub fn begin_leaving(&self) {
         self.inner.is_leaving.set(true);
     }
 
-    #[doc(hidden)]
     pub fn cancel_leaving(&self) {
         if self.inner.is_leaving.take() {
             self.inner.directory.want_checkpoint(&self.inner);
@@ -85,27 +83,23 @@ impl Log {
     }
 
     /// Returns whether compaction or a removal of files is running, which can take seconds.
-    #[doc(hidden)]
     pub fn has_long_work(&self) -> bool {
         let log = &self.inner;
         self.is_being_cleaned() || log.directory.removals().is_running_in(&log.path)
     }
 
     /// Like [`Log::has_long_work`], but includes checkpoints and rolls.
-    #[doc(hidden)]
     pub fn has_background_work(&self) -> bool {
         let log = &self.inner;
         self.has_long_work() || !log.checkpoint.is_idle() || log.sealing.available() == 0
     }
 
     /// Returns whether all batches are written, and no flush is due or running.
-    #[doc(hidden)]
     pub fn is_settled(&self) -> bool {
         self.inner.write_state().is_settled()
     }
 
     /// Returns whether nothing on this shard uses the log, except through this handle.
-    #[doc(hidden)]
     pub fn can_detach(&self) -> bool {
         let (log, core) = (&self.inner, self.inner.core.borrow());
         Rc::strong_count(log) == 1
@@ -121,7 +115,6 @@ impl Log {
     }
 
     /// Takes the log from this shard. [`Log::can_detach`] must hold.
-    #[doc(hidden)]
     pub fn detach(self) -> DetachedLog {
         assert!(self.can_detach(), "rule 16");
         let (log, mut segments) = (&*self.inner, SegmentTable::default());
@@ -221,7 +214,6 @@ impl DetachedLog {
 
 impl LogDirectory {
     /// Forgets what this shard found of a partition at startup, which its owner may have changed.
-    #[doc(hidden)]
     pub fn forget_outdated(&self, log: &Log) {
         self.forget_stopped(log.partition());
         self.quarantines().borrow_mut().remove(&log.inner.key());

@@ -105,7 +105,6 @@ impl LogDirectory {
     }
 
     /// Returns the journals' folder, its disk and the facts of that, if it is another disk.
-    #[doc(hidden)]
     pub fn journal_disk(&self) -> Option<(&Path, &Disk, &DiskFacts)> {
         let home = &self.journal()?.home;
         home.is_separate
@@ -114,7 +113,6 @@ impl LogDirectory {
 
     /// Finds the folder that `meta.properties` names, and fails the directory without it. One shard
     /// calls it before any loads the journals.
-    #[doc(hidden)]
     pub async fn locate_journals(&self) -> Result<(), LogError> {
         self.locate().await.inspect_err(|error| self.fail(error))
     }

@@ -93,7 +93,6 @@ impl LogDirectory {
     }
 
     /// Limits the ring size to what `lease` grants when the journal starts.
-    #[doc(hidden)]
     pub fn share_rings(&self, lease: Lease) {
         self.journal_state().ring_lease.replace(lease);
     }
@@ -131,7 +130,6 @@ impl LogDirectory {
     }
 
     /// Raises the format version, so that no older release overlooks a journal.
-    #[doc(hidden)]
     pub async fn allow_journals(&self) {
         match self.settle_journals().await {
             Ok(()) => self.journals().allow(self.path()),
@@ -144,7 +142,6 @@ impl LogDirectory {
 
     /// Starts this shard's journal, in the background if old ones have to be removed first. Until
     /// then appends go to their segments.
-    #[doc(hidden)]
     pub async fn start_journal(&self, options: JournalOptions) {
         if self.reactor().shard() == ShardId(0) {
             self.report_all_unclaimed();
@@ -178,7 +175,6 @@ impl LogDirectory {
 
     /// Like [`LogDirectory::start_journal`], but only once this shard has a log in the directory.
     /// Shard 0 does not wait for that, because it removes the old journals.
-    #[doc(hidden)]
     pub async fn defer_journal(&self, options: JournalOptions) {
         if self.reactor().shard() == ShardId(0) || self.visit_logs().next().is_some() {
             return self.start_journal(options).await;
@@ -187,7 +183,6 @@ impl LogDirectory {
     }
 
     /// Starts a deferred journal in the background. No log links to it before it is durable.
-    #[doc(hidden)]
     pub fn need_journal(&self) {
         let state = self.journal_state();
         let Some(options) = state.deferred.take().filter(|_| !self.is_stopped()) else {
@@ -324,7 +319,6 @@ impl LogDirectory {
     }
 
     /// Like [`LogDirectory::release_frames`], but returns whether it is done instead of waiting.
-    #[doc(hidden)]
     pub fn try_release_frames(&self, partition: TopicIdPartition) -> bool {
         if self.breaks_journal(BrokenJournal::MovesWithFrames) {
             return true;
@@ -367,7 +361,6 @@ impl LogDirectory {
 
     /// Removes all shards' journals and restores the format version. One shard calls it, after
     /// every shard has stopped the directory without an error.
-    #[doc(hidden)]
     pub async fn close_journals(&self) -> Result<(), LogError> {
         let removed = self.remove_journals().await;
         let closed = match removed.inspect_err(|error| self.fail_if_flush(error)) {

@@ -23,7 +23,6 @@ const FILE_SIZE_MAX: usize = 4 << 30;
 
 impl LogDirectory {
     /// Reads this shard's share of the old journals. Every shard calls it before any opens a log.
-    #[doc(hidden)]
     pub async fn load_journals(&self) -> Result<(), LogError> {
         let (own, count) = (self.reactor().shard().index(), self.reactor().shard_count());
         let loaded = self.load_where(|shard| usize::from(shard) % count == own);

@@ -219,7 +219,6 @@ impl LogDirectory {
     }
 
     /// Gives up the batches of partitions that were deleted, or reassigned to other brokers.
-    #[doc(hidden)]
     pub async fn release_batches_where(&self, is_gone: impl Fn(&TopicIdPartition) -> bool) {
         let files: Vec<_> = self.journals().with(self.path(), |backlog| {
             for (set, entry) in &mut backlog.entries {
@@ -237,7 +236,6 @@ impl LogDirectory {
     }
 
     /// Returns the selected partitions that have unreplayed batches and a directory, even a stray.
-    #[doc(hidden)]
     pub async fn find_journaled(
         &self,
         is_selected: impl Fn(&TopicIdPartition) -> bool,

@@ -92,7 +92,6 @@ impl LogDirectory {
     /// Runs until the directory stops, or a journal loses a file. The caller must then let every
     /// shard [abandon its journal](LogDirectory::abandon_journal), and fail the directory with the
     /// returned error. One shard calls it, once.
-    #[doc(hidden)]
     pub async fn watch_journals(&self) -> Option<LogError> {
         let (reactor, mut recorded, mut index) = (self.reactor(), Recorded::default(), 0);
         while !self.is_stopped() {
@@ -171,7 +170,6 @@ impl LogDirectory {
     }
 
     /// Stops using this shard's journal, and waits until no open log depends on it.
-    #[doc(hidden)]
     pub async fn abandon_journal(&self) -> Result<(), LogError> {
         self.journal_state().is_abandoned.set(true);
         let start = |Log { inner }| self.reactor().spawn(async move { unlink(&inner).await });

@@ -118,13 +118,11 @@ pub(super) async fn open(log: &LogInner, generation: u64, offset: Offset) -> Opt
 impl Log {
     /// Returns whether the batches in `offsets` are still those of `generation`, unless retention
     /// has deleted them.
-    #[doc(hidden)]
     pub fn is_unchanged_since(&self, generation: u64, offsets: Range<Offset>) -> bool {
         is_unchanged(&self.inner, generation, offsets)
     }
 
     /// Records that this log was just opened from a complete copy of `source`, which has stopped.
-    #[doc(hidden)]
     pub fn succeed(&self, source: &Log) {
         self.inner.history.borrow_mut().moved = Some((source.generation(), self.generation()));
     }

@@ -116,7 +116,6 @@ pub(super) fn at_entry(
 
 impl Log {
     /// Estimates the size of a read from disk, without waiting.
-    #[doc(hidden)]
     pub fn estimate_read(&self, request: &ReadRequest) -> ReadEstimate {
         let segment = self.inner.core.borrow().segment_of(request.offset);
         let (span, left) = segment.map_or((0, u64::MAX), |segment| {

@@ -16,7 +16,6 @@ pub struct ReadRequest {
 }
 
 impl ReadRequest {
-    #[doc(hidden)]
     pub fn at_most(self, size_max: usize) -> ReadRequest {
         ReadRequest {
             size_max: self.size_max.min(size_max),
@@ -25,7 +24,6 @@ impl ReadRequest {
     }
 
     /// Returns the remaining request after `size` bytes, which end before `offset`.
-    #[doc(hidden)]
     pub fn after(self, size: usize, offset: Offset) -> ReadRequest {
         ReadRequest {
             offset,

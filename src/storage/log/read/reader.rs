@@ -128,7 +128,6 @@ pub(in crate::log) async fn read_cold(
 impl Log {
     /// The general form of [`Log::read_cold_in_turn`], with the same invariant. Also returns the
     /// generation in which [`DirectMode::AsOf`] finds the same batches.
-    #[doc(hidden)]
     pub async fn read_direct(
         &self,
         request: ReadRequest,

@@ -43,7 +43,6 @@ pub struct VerifyPace {
 
 impl VerifyPace {
     /// Returns how long reading `size` bytes must take.
-    #[doc(hidden)]
     pub fn time_for(self, size: u64) -> Duration {
         let ns = u128::from(size) * 1_000_000_000 / u128::from(self.bytes_per_second.max(1));
         Duration::from_nanos(u64::try_from(ns).unwrap_or(u64::MAX))
@@ -99,13 +98,11 @@ pub enum VerifyStop {
 
 impl Log {
     /// Returns the offsets of the sealed segments; empty if there are none.
-    #[doc(hidden)]
     pub fn sealed_offsets(&self) -> Range<Offset> {
         sealed_offsets(&self.inner)
     }
 
     /// Verifies the next part of one segment, without pausing, and advances the cursor.
-    #[doc(hidden)]
     pub async fn verify_step(&self, cursor: &mut VerifyCursor, pace: VerifyPace) -> VerifyStep {
         step(&self.inner, cursor, pace).await
     }

@@ -47,7 +47,6 @@ async fn read_slots(file: &File) -> std::io::Result<FoundCheckpoints> {
 
 impl LogDirectory {
     /// Returns the newest checkpoint of a log that is not open, or `None` if it cannot be read.
-    #[doc(hidden)]
     pub async fn peek_checkpoint(&self, log: &Path) -> Option<(LogState, JournalLink)> {
         let read = self
             .disk()
@@ -57,7 +56,6 @@ impl LogDirectory {
     }
 
     /// Returns the latest leader epoch in that checkpoint.
-    #[doc(hidden)]
     pub async fn peek_latest_epoch(&self, log: &Path) -> Option<LeaderEpoch> {
         self.peek_checkpoint(log).await?.0.epochs.latest_epoch()
     }

@@ -98,7 +98,6 @@ impl<'a> Batches<'a> {
 
 impl LogDirectory {
     /// Returns whether every batch of `copy` is intact in `source`, or below its log start offset.
-    #[doc(hidden)]
     pub async fn is_redundant(&self, copy: &Path, source: &Path) -> Result<bool> {
         let checkpoint = self.peek_checkpoint(source).await;
         let start = checkpoint.map_or(0, |(state, _)| state.log_start_offset);

@@ -327,7 +327,6 @@ pub fn parse_moved_name(name: &str) -> Option<TopicIdPartition> {
 
 impl LogDirectory {
     /// Durably gives the source of an interrupted switch its partition's name back.
-    #[doc(hidden)]
     pub async fn restore_moved(&self, moved: &str, name: &TopicPartition) -> Result<(), LogError> {
         let (from, to) = (self.path().join(moved), self.path().join(name.to_string()));
         let renamed = self.space_wait().retry(|| self.disk().rename(&from, &to));

@@ -96,7 +96,6 @@ impl HighWatermarkFile {
 
 impl Log {
     /// Sets the high watermark for the next `replication-offset-checkpoint`.
-    #[doc(hidden)]
     pub fn set_high_watermark(&self, offset: Offset) {
         if self.inner.replication.high_watermark.replace(Some(offset)) != Some(offset) {
             self.inner.directory.high_watermark_file().mark_changed();
@@ -105,7 +104,6 @@ impl Log {
 
     /// Returns the high watermark that was checkpointed when the log was opened, within the log's
     /// current range. That is the log start offset if none was.
-    #[doc(hidden)]
     pub fn checkpointed_high_watermark(&self) -> Offset {
         let state = self.inner.state.borrow();
         let checkpointed = self.inner.replication.checkpointed_high_watermark.get();
@@ -115,7 +113,6 @@ impl Log {
 
 impl LogDirectory {
     /// Clears and returns the flag that the next change of this shard's high watermarks sets.
-    #[doc(hidden)]
     pub fn watch_high_watermarks(&self) -> Arc<AtomicBool> {
         let flag = &self.high_watermark_file().has_changed;
         flag.store(false, Relaxed);
@@ -123,7 +120,6 @@ impl LogDirectory {
     }
 
     /// Returns the high watermarks of this shard's open and stopped logs.
-    #[doc(hidden)]
     pub fn high_watermarks(&self) -> ReplicationOffsets {
         let mut offsets = self.high_watermark_file().stopped.borrow().clone();
         let logs = self.logs();
@@ -132,7 +128,6 @@ impl LogDirectory {
     }
 
     /// Writes the file from the high watermarks of all shards, unless they are unchanged.
-    #[doc(hidden)]
     pub async fn write_high_watermarks(&self, offsets: ReplicationOffsets) -> Result<(), LogError> {
         let file = self.high_watermark_file();
         if *file.written.borrow() == offsets {

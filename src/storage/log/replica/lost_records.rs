@@ -18,7 +18,6 @@ const FILE_SIZE_MAX: usize = 4 << 20;
 
 impl Log {
     /// Stops the log and leaves its whole directory to the operator. An empty log is deleted.
-    #[doc(hidden)]
     pub async fn stop_and_keep(&self) -> Result<(), LogError> {
         let directory = &self.inner.directory;
         let is_empty = self.state().log_end_offset == 0;
@@ -31,7 +30,6 @@ impl Log {
 
     /// Durably copies the batches from the one that contains `start` up to the log's end or its
     /// first corrupt batch. Returns the directory of the copy.
-    #[doc(hidden)]
     pub async fn save_records(
         &self,
         start: Offset,

@@ -69,7 +69,6 @@ impl LogDirectory {
     }
 
     /// Durably renames a partition's directory, whose log must not be open. Returns its new path.
-    #[doc(hidden)]
     pub async fn quarantine(
         &self,
         name: &TopicPartition,
@@ -99,7 +98,6 @@ impl LogDirectory {
     }
 
     /// Deletes a replica's copies. Returns whether there were any.
-    #[doc(hidden)]
     pub async fn release_quarantine(
         &self,
         name: &TopicPartition,
@@ -109,7 +107,6 @@ impl LogDirectory {
     }
 
     /// As [`LogDirectory::release_quarantine`], for a partition whose name is no longer known.
-    #[doc(hidden)]
     pub async fn release_quarantine_of(
         &self,
         partition: TopicIdPartition,
@@ -125,7 +122,6 @@ impl LogDirectory {
     }
 
     /// Leaves a replica's copies to the operator. Returns their new paths.
-    #[doc(hidden)]
     pub async fn keep_quarantine(
         &self,
         name: &TopicPartition,
@@ -140,7 +136,6 @@ impl LogDirectory {
     }
 
     /// Leaves the copies of reassigned replicas to the operator, if they may have unique records.
-    #[doc(hidden)]
     pub async fn keep_quarantines_where(
         &self,
         is_unique: impl Fn(&TopicIdPartition) -> bool,
@@ -159,7 +154,6 @@ impl LogDirectory {
     }
 
     /// Leaves the closed log of another broker's partition to the operator.
-    #[doc(hidden)]
     pub async fn keep_unassigned(&self, name: &TopicPartition) -> Result<(), LogError> {
         let path = self.mark_stray(&name.to_string()).await?;
         self.removals()
@@ -173,7 +167,6 @@ impl LogDirectory {
     }
 
     /// Durably gives a directory a name that the broker neither opens nor deletes.
-    #[doc(hidden)]
     pub async fn mark_stray(&self, name: &str) -> Result<PathBuf, LogError> {
         let to = self.path_aside(name, "-stray");
         self.move_directory(&self.path().join(name), &to).await?;
@@ -191,14 +184,12 @@ impl LogDirectory {
         }
     }
 
-    #[doc(hidden)]
     pub fn has_quarantine(&self, name: &TopicPartition, topic_id: TopicId) -> bool {
         let quarantines = self.quarantines().borrow();
         quarantines.contains_key(&key(name, topic_id))
     }
 
     /// Deletes the copies of replicas that were deleted or reassigned while the broker was down.
-    #[doc(hidden)]
     pub async fn release_quarantines_where(
         &self,
         is_gone: impl Fn(&TopicIdPartition) -> bool,
@@ -211,7 +202,6 @@ impl LogDirectory {
     }
 
     /// Durably renames a directory out of use, and removes it in the background.
-    #[doc(hidden)]
     pub async fn discard(&self, name: &str) -> Result<(), LogError> {
         let (path, disk) = (self.path().join(name), self.disk());
         let aside = self.path_aside(name, DELETED_SUFFIX);
@@ -229,7 +219,6 @@ impl LogDirectory {
     }
 
     /// Makes the names in this directory durable. A failure is final.
-    #[doc(hidden)]
     pub async fn sync_names(&self) -> Result<(), LogError> {
         let synced = self.disk().sync_dir(self.path()).await;
         let synced = synced.map_err(|error| LogError::flush(self.path(), error));

@@ -119,7 +119,6 @@ struct Checked {
 
 impl Log {
     /// Makes the profile show the writes of the next `size` bytes as the copy of a replica.
-    #[doc(hidden)]
     pub fn will_catch_up(&self, size: usize) {
         let end = self.inner.ends().appended.bytes + size as u64;
         self.inner.replication.catch_up_bytes.set(end);
@@ -131,7 +130,6 @@ impl Log {
     /// called with that offset first. The caller has called [`Log::admit`].
     ///
     /// **Invariant:** one call at a time, awaited to its end.
-    #[doc(hidden)]
     pub async fn append_replicated(
         &self,
         records: Bytes,
@@ -181,7 +179,6 @@ impl Log {
 
     /// Appends another cluster's batches to a leader's log that ends at `end`, and gives them the
     /// leader's `epoch`. It waits only before a gap, and fails if `is_wanted` is false after that.
-    #[doc(hidden)]
     pub async fn append_mirrored(
         &self,
         records: Bytes,
@@ -276,7 +273,6 @@ impl Log {
     }
 
     /// Returns the leader epoch of the last record, or `None` if the log has no records.
-    #[doc(hidden)]
     pub fn last_record_epoch(&self) -> Option<LeaderEpoch> {
         let state = self.inner.state.borrow();
         let has_records = state.log_start_offset < state.log_end_offset;
@@ -285,19 +281,16 @@ impl Log {
     }
 
     /// Sets the reset that replicated batches and truncations apply. A leader applies it itself.
-    #[doc(hidden)]
     pub fn set_producer_reset(&self, reset: Option<ProducerReset>) {
         self.inner.replication.producer_reset.set(reset);
     }
 
     /// Sets whether batches stay in the tail cache after they are written.
-    #[doc(hidden)]
     pub fn set_caches_tail(&self, caches: bool) {
         self.inner.replication.caches_tail.set(caches);
     }
 
     /// Returns whether a read, the cleaner or verification has found a corrupt batch.
-    #[doc(hidden)]
     pub fn has_corruption(&self) -> bool {
         self.inner.replication.has_corruption.get()
     }

@@ -25,13 +25,11 @@ use crate::log::{LEADER_EPOCH_CHECKPOINT, Log, LogConfig, LogDirectory, LogError
 impl Log {
     /// Drops all records, producers and epochs. The log then starts and ends at `offset`, durably.
     /// Nothing may be appended until it returns.
-    #[doc(hidden)]
     pub async fn restart_at(&self, offset: Offset) -> Result<(), LogError> {
         self.restart_with(offset, ProducerState::default()).await
     }
 
     /// Like [`Log::restart_at`], but the log then knows `producers`, which are those at `offset`.
-    #[doc(hidden)]
     pub async fn restart_with(
         &self,
         offset: Offset,

@@ -13,7 +13,6 @@ use crate::log::{LogDirectory, LogError, parse_truncated_name};
 
 impl LogDirectory {
     /// Durably moves them into a new `-stray` directory. The log may be open.
-    #[doc(hidden)]
     pub async fn save_unserved(&self, name: &TopicPartition) -> Result<(), LogError> {
         let (from, disk) = (self.path().join(name.to_string()), self.disk());
         let unserved = self.find_unserved(&from).await?;

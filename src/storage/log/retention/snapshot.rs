@@ -8,7 +8,6 @@ use crate::log::{Log, LogError};
 impl Log {
     /// Durably writes the file `name` beside the segments, and then deletes all records. Nothing
     /// may be appended meanwhile. After an error the file may exist while the records remain.
-    #[doc(hidden)]
     pub async fn replace_with_snapshot(&self, name: &str, bytes: &[u8]) -> Result<(), LogError> {
         let log = &self.inner;
         log.check_open()?;
@@ -31,7 +30,6 @@ impl Log {
     }
 
     /// Reads the file that [`Log::replace_with_snapshot`] wrote, if there is one.
-    #[doc(hidden)]
     pub async fn read_snapshot(
         &self,
         name: &str,

@@ -27,7 +27,6 @@ pub struct SealedSegment {
 impl Log {
     /// Returns the segment that holds `offset`, once it is sealed and the producer snapshot at its
     /// end is written.
-    #[doc(hidden)]
     pub async fn sealed_segment_of(
         &self,
         offset: Offset,
@@ -54,7 +53,6 @@ impl Log {
     }
 
     /// Returns the bytes of the segments that begin at or after `offset`.
-    #[doc(hidden)]
     pub fn size_from(&self, offset: Offset) -> u64 {
         let core = self.inner.core.borrow();
         let segments = core.segments.range(offset..);
@@ -62,7 +60,6 @@ impl Log {
     }
 
     /// Returns the bytes of the segments that end after `offset`.
-    #[doc(hidden)]
     pub fn size_after(&self, offset: Offset) -> u64 {
         let core = self.inner.core.borrow();
         let newest_first = core.segments.values().rev();
@@ -71,7 +68,6 @@ impl Log {
     }
 
     /// Returns the bytes of the rolled segments that end after `offset`.
-    #[doc(hidden)]
     pub fn rolled_size_after(&self, offset: Offset) -> u64 {
         let core = self.inner.core.borrow();
         let rolled = core.segments.values().rev().skip(1);
@@ -80,7 +76,6 @@ impl Log {
     }
 
     /// Reads the producer snapshot at the start of a segment. An imported log may have none.
-    #[doc(hidden)]
     pub async fn producer_snapshot(
         &self,
         base_offset: Offset,
@@ -99,7 +94,6 @@ impl Log {
     }
 
     /// Rolls the active segment if it has records and `is_idle` holds for its last append's time.
-    #[doc(hidden)]
     pub fn roll_if_idle(&self, now: Timestamp, is_idle: impl FnOnce(Timestamp) -> bool) {
         let log = &self.inner;
         let active = Rc::clone(log.core.borrow().active());
@@ -114,14 +108,12 @@ impl Log {
     }
 
     /// Returns the contents of the mark, if the log has one.
-    #[doc(hidden)]
     pub async fn tiered_mark(&self) -> Result<Option<Vec<u8>>, LogError> {
         self.read_snapshot(TIERED_FILE, 4096).await
     }
 
     /// Records durably that the store has a manifest of the partition. Empty `contents` keep those
     /// of an existing mark.
-    #[doc(hidden)]
     pub async fn mark_as_tiered(&self, contents: &[u8]) -> Result<(), LogError> {
         let log = &self.inner;
         let _names = log.names.acquire(1).await;
@@ -135,7 +127,6 @@ impl Log {
     }
 
     /// Removes the mark durably.
-    #[doc(hidden)]
     pub async fn remove_tiered_mark(&self) -> Result<(), LogError> {
         let log = &self.inner;
         let _names = log.names.acquire(1).await;
@@ -150,13 +141,11 @@ impl Log {
         synced.inspect_err(|error| log.directory.fail_if_flush(error))
     }
 
-    #[doc(hidden)]
     pub fn is_low_on_space(&self) -> bool {
         self.inner.directory.is_low_on_space()
     }
 
     /// Like [`Log::expiry`], but with these limits instead of the log's own.
-    #[doc(hidden)]
     pub async fn expiry_under(
         &self,
         (retention_ms, retention_size): (Option<i64>, Option<u64>),

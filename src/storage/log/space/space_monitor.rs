@@ -26,19 +26,16 @@ const INTERVAL_MAX: Duration = Duration::from_secs(1);
 const LOG_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 impl LogDirectory {
-    #[doc(hidden)]
     pub fn space_budget(&self) -> &SpaceBudget {
         &self.space().budget
     }
 
     /// Returns whether space is low or has run out.
-    #[doc(hidden)]
     pub fn is_low_on_space(&self) -> bool {
         self.space_budget().level() != SpaceLevel::Plenty
     }
 
     /// Creates the reserve file and starts measuring free space. One shard calls it, once.
-    #[doc(hidden)]
     pub async fn start_space_monitor(&self) {
         self.space_budget().set_monitored();
         self.measure_space().await;
@@ -119,13 +116,11 @@ impl LogDirectory {
 
 impl Log {
     /// Returns whether the disk has space for a produced batch of `size` bytes.
-    #[doc(hidden)]
     pub fn admit(&self, size: usize) -> bool {
         self.inner.directory.space().admit(size as u64)
     }
 
     /// Returns whether an operation in the log's directory, on any shard, waits for free space.
-    #[doc(hidden)]
     pub fn is_directory_out_of_space(&self) -> bool {
         self.inner.directory.space_budget().has_waiters()
     }

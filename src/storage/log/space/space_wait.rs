@@ -21,7 +21,6 @@ const RETRIES_MAX: u32 = 20;
 
 impl LogError {
     /// Returns whether the system rejected an operation, other than a flush, for lack of space.
-    #[doc(hidden)]
     pub fn is_out_of_space(&self) -> bool {
         matches!(self, LogError::Io { error, .. } if is_out_of_space(error))
     }
@@ -106,7 +105,6 @@ impl Drop for SpaceWait<'_> {
 
 impl LogDirectory {
     /// Rejects produce requests and frees the reserve file, after an operation found no space.
-    #[doc(hidden)]
     pub async fn make_space(&self) {
         self.space_budget().mark_full();
         if !self.is_stopped() {
@@ -115,7 +113,6 @@ impl LogDirectory {
     }
 
     /// Starts an operation that waits briefly for free space.
-    #[doc(hidden)]
     pub fn space_wait(&self) -> SpaceWait<'_> {
         SpaceWait {
             directory: self,

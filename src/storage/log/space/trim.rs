@@ -13,7 +13,6 @@ use crate::log::{Log, LogError};
 
 impl Log {
     /// Returns the bytes that the active segment's file has after its last used unit.
-    #[doc(hidden)]
     pub fn preallocated_bytes(&self) -> u64 {
         let core = self.inner.core.borrow();
         let file_size = core.active().open_file().map_or(0, |file| file.size());
@@ -22,7 +21,6 @@ impl Log {
 
     /// Truncates the active segment's file to its last used unit if disk space is low, or if it has
     /// not used its allocated blocks since the last call. Does nothing while writes are pending.
-    #[doc(hidden)]
     pub async fn trim_if_needed(&self) -> Result<(), LogError> {
         let log = &self.inner;
         let is_unused = allocate_ahead::is_unused(log.core.borrow().active());

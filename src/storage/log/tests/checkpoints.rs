@@ -352,7 +352,7 @@ fn a_damaged_checkpoint_costs_no_record() {
         for _ in 0..3 {
             append(&reactor, &log, 15).await;
             let end = log.state().log_end_offset;
-            assert!(log.apply_retention(end, 0).await.unwrap());
+            assert!(apply_retention(&log, end, 0).await.unwrap());
             log.drop_old_segments(Offset::MAX).await.unwrap();
         }
         append(&reactor, &log, 2).await;
@@ -398,7 +398,7 @@ fn without_a_checkpoint_a_damaged_file_of_epochs_costs_no_record() {
             });
         }
         log.flush_all().await.unwrap();
-        assert!(log.apply_retention(12, 0).await.unwrap());
+        assert!(apply_retention(&log, 12, 0).await.unwrap());
         log.drop_old_segments(Offset::MAX).await.unwrap();
         log.stop().await.unwrap();
         let path = Path::new(DIRECTORY).join("t-0");

@@ -77,7 +77,7 @@ fn check(sim: &Simulation, first: Timestamp, what: &str) -> u64 {
         let (directory, log) = open(&reactor, config()).await;
         let now = first + BATCH_COUNT * STEP_MS;
         assert!(
-            !log.apply_retention(BATCH_COUNT, now).await.unwrap(),
+            !apply_retention(&log, BATCH_COUNT, now).await.unwrap(),
             "{what}"
         );
         for offset in 0..BATCH_COUNT {
@@ -194,9 +194,9 @@ fn retention_deletes_nothing_for_a_damaged_time() {
     let now = first + BATCH_COUNT * STEP_MS;
     run(&sim, move |reactor| async move {
         let (_directory, log) = open(&reactor, config()).await;
-        assert!(!log.apply_retention(BATCH_COUNT, now).await.unwrap());
+        assert!(!apply_retention(&log, BATCH_COUNT, now).await.unwrap());
         let later = now + HOUR_MS - 2 * BATCHES_PER_SEGMENT * STEP_MS;
-        assert!(log.apply_retention(BATCH_COUNT, later).await.unwrap());
+        assert!(apply_retention(&log, BATCH_COUNT, later).await.unwrap());
         assert_eq!(log.state().log_start_offset, BATCHES_PER_SEGMENT);
     });
 }
@@ -219,8 +219,12 @@ fn retention_deletes_nothing_for_times_that_are_gone() {
         let (_directory, log) = open(&reactor, config()).await;
         let last_of_segment = first + (BATCHES_PER_SEGMENT - 1) * STEP_MS;
         let almost = last_of_segment + HOUR_MS;
-        assert!(!log.apply_retention(BATCH_COUNT, almost).await.unwrap());
-        assert!(log.apply_retention(BATCH_COUNT, almost + 1).await.unwrap());
+        assert!(!apply_retention(&log, BATCH_COUNT, almost).await.unwrap());
+        assert!(
+            apply_retention(&log, BATCH_COUNT, almost + 1)
+                .await
+                .unwrap()
+        );
         assert_eq!(log.state().log_start_offset, BATCHES_PER_SEGMENT);
     });
     let path = index_path(extension::TIME_INDEX);

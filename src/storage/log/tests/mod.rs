@@ -199,6 +199,18 @@ async fn append(reactor: &Reactor, log: &Log, count: usize) {
     log.flush_all().await.unwrap();
 }
 
+/// Raises the log start offset past the expired segments, and returns whether it rose.
+async fn apply_retention(
+    log: &Log,
+    high_watermark: Offset,
+    now: Timestamp,
+) -> Result<bool, LogError> {
+    match log.expiry(high_watermark, Some(now)).await?.end {
+        Some(end) => log.raise_log_start(end).await,
+        None => Ok(false),
+    }
+}
+
 /// Names of the log's files with this ending, sorted.
 async fn files(reactor: &Reactor, ending: &str) -> Vec<String> {
     let path = Path::new(DIRECTORY).join("t-0");

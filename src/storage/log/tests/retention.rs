@@ -19,12 +19,12 @@ fn too_much_goes_but_never_below_the_limit() {
         // Three batches a segment, of about 1,270 bytes: 15 of them are five segments.
         append(&reactor, &log, 15).await;
         let size = log.size_in_bytes() / 15;
-        assert!(log.apply_retention(15, 0).await.unwrap());
+        assert!(apply_retention(&log, 15, 0).await.unwrap());
         log.drop_old_segments(Offset::MAX).await.unwrap();
         // Four segments are above the limit, three below: the fourth stays.
         assert_eq!(start_of(&log), 3);
         assert_eq!(log.size_in_bytes(), 12 * size);
-        assert!(!log.apply_retention(15, 0).await.unwrap());
+        assert!(!apply_retention(&log, 15, 0).await.unwrap());
     });
 }
 
@@ -42,11 +42,11 @@ fn too_old_goes_by_the_newest_record_of_a_segment() {
             append_at(&log, 0, timestamp, now);
         }
         log.flush_all().await.unwrap();
-        assert!(log.apply_retention(10, now).await.unwrap());
+        assert!(apply_retention(&log, 10, now).await.unwrap());
         // The third segment is old too, but follows one that is not.
         assert_eq!(start_of(&log), 3);
-        assert!(!log.apply_retention(10, now).await.unwrap());
-        assert!(log.apply_retention(10, now + 1).await.unwrap());
+        assert!(!apply_retention(&log, 10, now).await.unwrap());
+        assert!(apply_retention(&log, 10, now + 1).await.unwrap());
         assert_eq!(start_of(&log), 9);
     });
 }
@@ -72,9 +72,9 @@ fn segments_without_times_that_recovery_has_sealed_are_as_old_as_the_recovery() 
         };
         let (_directory, log) = open(&reactor, config).await;
         let now = reactor.wall_clock();
-        log.apply_retention(10, now).await.unwrap();
+        apply_retention(&log, 10, now).await.unwrap();
         assert_eq!(start_of(&log), 0);
-        log.apply_retention(10, now + HOUR_MS + 1).await.unwrap();
+        apply_retention(&log, 10, now + HOUR_MS + 1).await.unwrap();
         assert_eq!(start_of(&log), 10);
     });
 }
@@ -114,7 +114,7 @@ fn a_segment_that_somebody_has_removed_holds_up_neither_retention_nor_readers() 
         let latest = log.max_timestamp(10).await.unwrap();
         assert_eq!(latest.map(|latest| latest.offset), Some(9));
         let later = reactor.wall_clock() + HOUR_MS + 1;
-        assert!(log.apply_retention(10, later).await.unwrap());
+        assert!(apply_retention(&log, 10, later).await.unwrap());
         assert_eq!(log.drop_old_segments(Offset::MAX).await.unwrap(), 4);
         assert_eq!(start_of(&log), 10);
     });
@@ -130,11 +130,11 @@ fn a_log_that_is_too_old_as_a_whole_is_rolled_and_goes_on() {
         let (directory, log) = open(&reactor, config.clone()).await;
         append(&reactor, &log, 5).await;
         let later = reactor.wall_clock() + HOUR_MS + 1;
-        assert!(log.apply_retention(5, later).await.unwrap());
+        assert!(apply_retention(&log, 5, later).await.unwrap());
         assert_eq!(log.drop_old_segments(Offset::MAX).await.unwrap(), 2);
         assert_eq!((start_of(&log), log.size_in_bytes()), (5, 0));
         // Empty: nothing is left to roll.
-        assert!(!log.apply_retention(5, later).await.unwrap());
+        assert!(!apply_retention(&log, 5, later).await.unwrap());
         append(&reactor, &log, 2).await;
         assert_eq!(read(&log, 6).await.unwrap().next_offset, 7);
         directory.stop().await.unwrap();
@@ -150,10 +150,10 @@ fn nothing_goes_at_or_behind_the_high_watermark() {
         };
         let (_directory, log) = open(&reactor, config).await;
         append(&reactor, &log, 9).await;
-        assert!(!log.apply_retention(2, 0).await.unwrap());
-        assert!(log.apply_retention(5, 0).await.unwrap());
+        assert!(!apply_retention(&log, 2, 0).await.unwrap());
+        assert!(apply_retention(&log, 5, 0).await.unwrap());
         assert_eq!(start_of(&log), 3);
-        assert!(log.apply_retention(8, 0).await.unwrap());
+        assert!(apply_retention(&log, 8, 0).await.unwrap());
         assert_eq!(start_of(&log), 6, "the active segment is not below 8");
     });
 }
@@ -171,8 +171,8 @@ fn records_without_a_time_are_as_old_as_their_segment() {
             append_at(&log, 0, -1, now);
         });
         log.flush_all().await.unwrap();
-        assert!(!log.apply_retention(4, now + HOUR_MS).await.unwrap());
-        assert!(log.apply_retention(4, now + HOUR_MS + 1).await.unwrap());
+        assert!(!apply_retention(&log, 4, now + HOUR_MS).await.unwrap());
+        assert!(apply_retention(&log, 4, now + HOUR_MS + 1).await.unwrap());
         assert_eq!(start_of(&log), 4);
     });
 }
@@ -290,7 +290,7 @@ fn who_reads_a_segment_while_it_is_dropped_ends_well() {
             file_delete_delay: Duration::ZERO,
             ..small_segments()
         });
-        assert!(log.apply_retention(3, later).await.unwrap());
+        assert!(apply_retention(&log, 3, later).await.unwrap());
         log.drop_old_segments(Offset::MAX).await.unwrap();
         reactor.sleep(Duration::from_secs(5)).await;
         assert_eq!(files(&reactor, ".log.deleted").await.len(), 1);
@@ -372,7 +372,7 @@ fn an_absent_segment_does_not_expire_with_its_verified_predecessor() {
         let bytes_per_second = u64::MAX;
         log.verify(VerifyPace { bytes_per_second }).await.unwrap();
         let now = reactor.wall_clock();
-        assert!(!log.apply_retention(9, now).await.unwrap());
-        assert!(log.apply_retention(9, now + 2 * HOUR_MS).await.unwrap());
+        assert!(!apply_retention(&log, 9, now).await.unwrap());
+        assert!(apply_retention(&log, 9, now + 2 * HOUR_MS).await.unwrap());
     });
 }

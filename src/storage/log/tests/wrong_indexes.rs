@@ -134,7 +134,7 @@ fn a_resumed_verification_does_not_let_a_fresh_record_expire() {
         let mut cursor = VerifyCursor::new(100..BATCH_COUNT);
         let step = log.verify_step(&mut cursor, UNPACED).await;
         assert_eq!(step.stop.unwrap(), VerifyStop::EndOfSegment);
-        assert!(!log.apply_retention(BATCH_COUNT, now).await.unwrap());
+        assert!(!apply_retention(&log, BATCH_COUNT, now).await.unwrap());
     });
 }
 
@@ -171,6 +171,6 @@ fn a_truncation_does_not_take_a_wrong_time_from_the_index() {
     run(&sim, move |reactor| async move {
         let (_directory, log) = open(&reactor, config()).await;
         let end = log.truncate_to(BATCH_COUNT - 1).await.unwrap();
-        assert!(!log.apply_retention(end, now).await.unwrap());
+        assert!(!apply_retention(&log, end, now).await.unwrap());
     });
 }

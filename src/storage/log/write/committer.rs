@@ -54,7 +54,6 @@ impl Committer {
 }
 
 impl LogDirectory {
-    #[doc(hidden)]
     pub fn configure_flushes(&self, budgets: &IoBudgets) {
         self.committer().cached_bytes_max.set(budgets.flush_step);
         self.committer().allows_dsync.set(budgets.allows_dsync);

@@ -47,7 +47,7 @@ pub(super) async fn measure_once(
     facts: &DiskFacts,
     journals: &Journals,
 ) -> Result<(), LogError> {
-    let known = &options.small_writes.sizes;
+    let known = &options.shared_disk.sizes;
     let directory = options.path.display();
     if known.get().is_some() {
         return Ok(());

@@ -11,7 +11,7 @@ use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{Notify, Reactor};
 use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
 
-use super::shared_disk::{SAMPLE_TIME, SmallWrites};
+use super::shared_disk::{SAMPLE_TIME, SharedDisk};
 use super::{committer, placing, writer};
 use crate::log::journal::Journals;
 use crate::log::landmark::WritePath;
@@ -25,7 +25,7 @@ type LogScheduler = Scheduler<Weak<LogInner>>;
 pub(in crate::log) struct Scheduling {
     scheduler: RefCell<LogScheduler>,
     pub(in crate::log) changed: Notify,
-    pub(in crate::log) disk: SmallWrites,
+    pub(in crate::log) disk: SharedDisk,
 }
 
 impl Scheduling {
@@ -34,7 +34,7 @@ impl Scheduling {
         options: &DirectoryOptions,
         journals: &Journals,
     ) -> Scheduling {
-        let disk = options.small_writes.clone();
+        let disk = options.shared_disk.clone();
         let sizes = *(disk.sizes).get_or_init(|| DiskSizes::default().with(journals.stated_limits));
         let settings = Settings {
             sizes,
@@ -69,13 +69,11 @@ impl LogDirectory {
         outcome
     }
 
-    #[doc(hidden)]
     pub fn write_window_size(&self) -> usize {
         self.scheduler().window() as usize
     }
 
     /// Brings the metrics of the disk and of the scheduler up to date.
-    #[doc(hidden)]
     pub fn report_traffic(&self) {
         let (scheduling, now) = (self.scheduling(), self.reactor().recent());
         let counts = scheduling.scheduler.borrow_mut().take_counts();
@@ -193,7 +191,6 @@ impl LogInner {
 
 impl Log {
     /// Makes the batches that were just appended survive a kill without waiting for their flush.
-    #[doc(hidden)]
     pub fn hurry_write(&self) {
         self.inner.schedule(WriteState::hurry);
     }

@@ -14,7 +14,7 @@ pub(super) const SAMPLE_TIME: Duration = Duration::from_millis(500);
 
 /// Keeps the writes of all shards to one disk in step. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub struct SmallWrites {
+pub struct SharedDisk {
     pub(super) round: Arc<SharedRound>,
     /// Set by the first directory that opens.
     pub(in crate::log) sizes: Arc<OnceLock<DiskSizes>>,
@@ -29,7 +29,7 @@ struct Sample {
     last: DiskReport,
 }
 
-impl SmallWrites {
+impl SharedDisk {
     /// Returns the disk's limits, and its load in the last sample.
     pub fn report(&self) -> DiskReport {
         let sample = self.sample.lock().unwrap_or_else(PoisonError::into_inner);

@@ -138,7 +138,6 @@ impl CachedFiles {
 impl LogDirectory {
     /// Makes each read path lease its files beyond `floor` from `pool`. `on_shortage` must ask all
     /// shards, by message, to call [`LogDirectory::release_files`].
-    #[doc(hidden)]
     pub fn share_files(&self, pool: &LeasePool, floor: usize, on_shortage: &Rc<dyn Fn()>) {
         let direct = self.cold_reads().direct_files();
         direct.budget.share(pool, floor, on_shortage);
@@ -146,7 +145,6 @@ impl LogDirectory {
     }
 
     /// Closes the leased files, except those that zero-copy readers are using.
-    #[doc(hidden)]
     pub fn release_files(&self) {
         self.cold_reads().direct_files().release();
         self.cached_files().release(self.reactor().now());

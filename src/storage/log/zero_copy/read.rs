@@ -44,7 +44,6 @@ impl Log {
     /// [`Log::read`] has returned [`ReadOutcome::Cold`] for the request.
     ///
     /// **Invariant:** the request's bound is at most the high watermark.
-    #[doc(hidden)]
     pub fn read_resident(&self, request: &ReadRequest) -> Option<FileRecords> {
         let segment = self.inner.core.borrow().segment_of(request.offset)?;
         let source = Source {
@@ -60,7 +59,6 @@ impl Log {
     ///
     /// **Invariant:** the request's bound is at most the high watermark, and the caller holds a
     /// [`Log::cold_turn`] and awaits this to its end.
-    #[doc(hidden)]
     pub async fn read_through_cache(&self, request: &ReadRequest) -> Option<FileRecords> {
         let log = &self.inner;
         if !is_cold(log, request) {
@@ -79,7 +77,6 @@ impl Log {
     }
 
     /// Estimates the bytes from `offset` to the end of the log; stops counting after `size_max`.
-    #[doc(hidden)]
     pub fn backlog_size(&self, offset: Offset, size_max: u64) -> u64 {
         let core = self.inner.core.borrow();
         let mut size = 0;

@@ -334,9 +334,17 @@ fn records_without_a_key_or_below_the_log_start_are_removed_and_retention_still_
         log.raise_log_start(1).await.unwrap();
         assert_eq!(clean(&log).await.unwrap().removed_count, 3);
         assert_eq!(pairs(&log).await, [(2, Some(2))]);
-        assert!(!log.apply_retention(4, reactor.wall_clock()).await.unwrap());
+        assert!(
+            !apply_retention(&log, 4, reactor.wall_clock())
+                .await
+                .unwrap()
+        );
         reactor.sleep(6 * SECOND).await;
-        assert!(log.apply_retention(4, reactor.wall_clock()).await.unwrap());
+        assert!(
+            apply_retention(&log, 4, reactor.wall_clock())
+                .await
+                .unwrap()
+        );
         assert_eq!(log.drop_old_segments(4).await.unwrap(), 1);
         assert_eq!(files(&reactor, ".manifest").await, [""; 0]);
     });

@@ -362,7 +362,9 @@ fn retention_and_the_cleaner_stop_at_the_high_watermark() {
         log.clean(&request).await.unwrap().unwrap();
         let expected = [latest(&before[..10]), before[10..].to_vec()].concat();
         assert_eq!(records(&log).await, expected);
-        log.apply_retention(25, reactor.wall_clock()).await.unwrap();
+        apply_retention(&log, 25, reactor.wall_clock())
+            .await
+            .unwrap();
         assert_eq!(log.state().log_start_offset, 20);
     });
 }

@@ -202,10 +202,10 @@ impl World {
             reactors[0].sleep(Duration::from_millis(20)).await;
         };
         let journals = self.journals();
-        let (disk, mut directories) = (SmallWrites::default(), Vec::new());
+        let (disk, mut directories) = (SharedDisk::default(), Vec::new());
         for reactor in &reactors {
             let change = |options: &mut DirectoryOptions| {
-                (options.small_writes, options.landmarks) = (disk.clone(), self.landmarks.clone());
+                (options.shared_disk, options.landmarks) = (disk.clone(), self.landmarks.clone());
                 if self.is_behind {
                     options.write_window_max = 1 << 20;
                 }

@@ -172,9 +172,9 @@ fn on_disk<T: 'static>(
     let (reactors, outcome) = (reactors.take(), Rc::new(RefCell::new(None)));
     let (reactor, world, told) = (reactors[0].clone(), Rc::clone(&sim), Rc::clone(&outcome));
     let process = async move {
-        let (disk, mut directories) = (SmallWrites::default(), Vec::new());
+        let (disk, mut directories) = (SharedDisk::default(), Vec::new());
         for reactor in &reactors {
-            let share = |options: &mut DirectoryOptions| options.small_writes = disk.clone();
+            let share = |options: &mut DirectoryOptions| options.shared_disk = disk.clone();
             directories.push(load_with(reactor, &journals, share).await);
         }
         journals.logs_opened();
