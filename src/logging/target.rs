@@ -4,7 +4,17 @@ const ROOT: &str = "ringlog";
 
 /// Paths within a crate, and what they are called in targets. The first match counts.
 const RENAMED: &[(&str, &str)] = &[
-    ("::log::recovery::log_end", "::log::recovery::judgement"),
+    ("::log::corruption", "::log::read::corruption"),
+    ("::log::directory_io", "::log::directory"),
+    ("::log::flusher::measure", "::log::write::measure"),
+    ("::log::flusher", "::log::directory"),
+    ("::log::future", "::log::replica::future"),
+    ("::log::open::inventory", "::log::inventory"),
+    ("::log::open::log_end", "::log::recovery::judgement"),
+    ("::log::open::truncated", "::log::recovery::truncated"),
+    ("::log::partitions::unserved", "::log::replica::unserved"),
+    ("::log::partitions", "::log::replica::quarantine"),
+    ("::log::quarantine", "::log::replica::quarantine"),
     ("::server::close_reason", "::server::dispatch"),
     (
         "::server::connections::transfer",

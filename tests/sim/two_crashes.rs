@@ -255,7 +255,9 @@ fn deletion_and_loss_of_power((seed, steps): (u64, u64), remains: &mut Remains) 
             .iter()
             .filter(|entry| entry.name.ends_with("-delete"))
         {
-            directory.remove_leftover(directory.path().join(&entry.name));
+            directory
+                .removals()
+                .remove_leftover(directory.path().join(&entry.name));
         }
         reactor.sleep(Duration::from_secs(3600)).await;
     });

@@ -58,6 +58,8 @@ pub(super) struct Order {
     pub(super) listed_in: &'static str,
     /// Every file, without `.rs`, and every folder. `x.rs` and `x/` are one entry.
     pub(super) entries: &'static [&'static str],
+    /// Types that refer to each other: an entry, and the one later name that it may import.
+    pub(super) cycles: &'static [(&'static str, &'static str)],
     pub(super) exempts_tests: bool,
 }
 
@@ -148,6 +150,9 @@ impl Order {
             let Some(name) = self.imported(&source.path, &path.segments) else {
                 continue;
             };
+            if self.cycles.contains(&(own, name)) {
+                continue;
+            }
             let is_test = source.is_test(path.position);
             let other = exports.get(name).copied().unwrap_or(name);
             let text = if name == "*" && !is_test {

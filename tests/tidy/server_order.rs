@@ -6,6 +6,7 @@ pub(super) const ORDER: Order = Order {
     folder: "src/broker/server/",
     listed_in: "tests/tidy/server_order.rs",
     exempts_tests: false,
+    cycles: &[],
     entries: &[
         "frame_buffer",
         "process",

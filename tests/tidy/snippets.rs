@@ -345,9 +345,10 @@ fn order_findings(exempts_tests: bool, file: &str, text: &str) -> Vec<String> {
         folder: "src/storage/log/",
         listed_in: "order.rs",
         entries: &["low", "high"],
+        cycles: &[("low", "Owner")],
         exempts_tests,
     };
-    let exports = "pub use high::{a::High, B as Renamed};\npub use low::Low;\n";
+    let exports = "pub use high::{a::High, B as Renamed, Owner};\npub use low::Low;\n";
     let sources = [
         Source::new("src/storage/log/mod.rs", exports),
         Source::new("src/storage/log/low.rs", ""),
@@ -378,6 +379,7 @@ fn an_entry_imports_only_earlier_ones() {
     }
     let green_imports = [
         ("high/a.rs", "use crate::log::{High, Low, low::A};"),
+        ("low.rs", "use super::Owner;"),
         ("low/a.rs", "use super::high;"),
         ("low.rs", "use crate::remote::high;"),
         ("low/tests.rs", "use crate::log::High;"),
@@ -399,6 +401,7 @@ fn an_order_lists_exactly_the_entries_of_its_module() {
         folder: "src/storage/log/",
         listed_in: "order.rs",
         entries: &["twice", "gone", "twice"],
+        cycles: &[],
         exempts_tests: true,
     };
     let found = order.check(&[Source::new("src/storage/log/twice.rs", "")]);

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_runtime::io::is_out_of_space;
 
 /// Why a log operation failed. Cheap to clone: a failed directory gives the same error to all of
 /// its logs.
@@ -124,6 +125,11 @@ impl LogError {
             ),
             _ => false,
         }
+    }
+
+    /// Returns whether the system rejected an operation, other than a flush, for lack of space.
+    pub fn is_out_of_space(&self) -> bool {
+        matches!(self, LogError::Io { error, .. } if is_out_of_space(error))
     }
 
     pub(super) fn is_out_of_descriptors(&self) -> bool {

@@ -1,8 +1,7 @@
 //! Entries that tools and storage systems leave in a log directory.
 
 use super::DELETED_SUFFIX;
-use super::replica::future::{FUTURE_SUFFIX, MOVED_SUFFIX};
-use super::replica::quarantine::QUARANTINE_SUFFIX;
+use crate::log::names::{FUTURE_SUFFIX, MOVED_SUFFIX, QUARANTINE_SUFFIX};
 
 /// Names without a leading dot.
 const FOREIGN_NAMES: [&str; 20] = [

@@ -6,6 +6,7 @@
 //! Shards need no common lock: each writes the same text to its own temporary file and renames it.
 
 use std::cell::Cell;
+use std::rc::Rc;
 
 use ringlog_formats::log_state::{
     FormatError, MetaProperties, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
@@ -13,37 +14,39 @@ use ringlog_formats::log_state::{
 };
 use ringlog_runtime::io::Semaphore;
 
-use super::{LogDirectory, LogError};
+use super::LogError;
+use crate::log::directory_io::DirectoryIo;
+use crate::log::space::space_monitor::DirectorySpace;
 
 const META_PROPERTIES: &str = "meta.properties";
 const TEXT_SIZE_MAX: usize = 64 << 10;
 
 /// One shard's view of the directory's format version.
-pub(super) struct FormatState {
+pub struct FormatVersion {
+    directory: Rc<DirectoryIo>,
+    space: Rc<DirectorySpace>,
     is_raised: Cell<bool>,
     raising: Semaphore,
 }
 
-impl Default for FormatState {
-    fn default() -> FormatState {
-        FormatState {
+impl FormatVersion {
+    pub(super) fn new(space: &Rc<DirectorySpace>) -> FormatVersion {
+        FormatVersion {
+            directory: Rc::clone(space.directory()),
+            space: Rc::clone(space),
             is_raised: Cell::new(false),
             raising: Semaphore::new(1),
         }
     }
-}
 
-impl FormatState {
     pub(super) fn is_raised(&self) -> bool {
         self.is_raised.get()
     }
-}
 
-impl LogDirectory {
     /// Raises the version for transactions, which Ringlog 0.1.0 would show as committed. No broker
     /// uses a directory without `meta.properties`, so it needs no version.
     pub(super) async fn allow_transactions(&self) -> Result<(), LogError> {
-        match self.raise_format_version().await {
+        match self.raise().await {
             Err(error) if error.is_not_found() => Ok(()),
             raised => raised,
         }
@@ -52,18 +55,17 @@ impl LogDirectory {
     /// Durably raises the directory to format version 2. Call it before writing anything that
     /// version 1 lacks, and write nothing if it fails. It is idempotent, any shard may call it, and
     /// later calls on the same shard do no I/O. A higher version is kept.
-    pub async fn raise_format_version(&self) -> Result<(), LogError> {
-        let state = self.format_state();
-        let _turn = state.raising.acquire(1).await;
-        if state.is_raised.get() {
+    pub async fn raise(&self) -> Result<(), LogError> {
+        let _turn = self.raising.acquire(1).await;
+        if self.is_raised.get() {
             return Ok(());
         }
-        self.check_works()?;
+        self.directory.check_works()?;
         let written = self.write_format_version().await;
-        written.inspect_err(|error| self.fail_if_flush(error))?;
+        written.inspect_err(|error| self.directory.fail_if_flush(error))?;
         // A flush that failed on another shard may have discarded these writes.
-        self.check_works()?;
-        state.is_raised.set(true);
+        self.directory.check_works()?;
+        self.is_raised.set(true);
         Ok(())
     }
 
@@ -73,7 +75,7 @@ impl LogDirectory {
             MetaProperties::with_format(text, version, has_journal(text))
         };
         if self.change_format(raise).await? {
-            logging::info!(directory = %self.path().display(),
+            logging::info!(directory = %self.directory.path().display(),
                 version = SINGLE_NODE_FORMAT_VERSION,
                 "raised the log directory's format version");
         }
@@ -86,19 +88,19 @@ impl LogDirectory {
         &self,
         journal: Option<Option<&str>>,
     ) -> Result<(), LogError> {
-        let _turn = self.format_state().raising.acquire(1).await;
+        let _turn = self.raising.acquire(1).await;
         let change = |text: &str| match journal {
             Some(folder) => MetaProperties::with_journal(text, folder),
             None => MetaProperties::with_format(text, data_format_version(text)?, false),
         };
         let changed = self.change_format(change).await;
-        changed.inspect_err(|error| self.fail_if_flush(error))?;
-        self.check_works()
+        changed.inspect_err(|error| self.directory.fail_if_flush(error))?;
+        self.directory.check_works()
     }
 
     pub(super) async fn read_meta_properties(&self) -> Result<String, LogError> {
-        let path = self.path().join(META_PROPERTIES);
-        let bytes = self.disk().read_file(&path, TEXT_SIZE_MAX).await;
+        let path = self.directory.path().join(META_PROPERTIES);
+        let bytes = self.directory.disk().read_file(&path, TEXT_SIZE_MAX).await;
         let bytes = bytes.map_err(|error| LogError::io(&path, error))?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
@@ -108,22 +110,24 @@ impl LogDirectory {
         &self,
         change: impl Fn(&str) -> Result<String, FormatError>,
     ) -> Result<bool, LogError> {
-        let (disk, path) = (self.disk(), self.path().join(META_PROPERTIES));
+        let disk = self.directory.disk();
+        let path = self.directory.path().join(META_PROPERTIES);
         let text = self.read_meta_properties().await?;
         let changed = change(&text);
         let changed = changed.map_err(|error| LogError::corrupt(&path, 0, format!("{error}")))?;
         let [before, after] = [&text, &changed]
             .map(|it| (data_format_version(it), has_journal(it), journal_folder(it)));
         if after != before {
-            let own = path.with_added_extension(format!("{}.tmp", self.reactor().shard().0));
-            let written = self.space_wait().write_file(&own, changed.as_bytes());
+            let own =
+                path.with_added_extension(format!("{}.tmp", self.directory.reactor().shard().0));
+            let written = self.space.wait().write_file(&own, changed.as_bytes());
             written.await?;
-            let renamed = self.space_wait().retry(|| disk.rename(&own, &path)).await;
+            let renamed = self.space.wait().retry(|| disk.rename(&own, &path)).await;
             renamed.map_err(|error| LogError::io(&path, error))?;
         }
         // Another shard, or a killed process, may have renamed the file without syncing its name.
-        let synced = disk.sync_dir(self.path()).await;
-        synced.map_err(|error| LogError::flush(self.path(), error))?;
+        let synced = disk.sync_dir(self.directory.path()).await;
+        synced.map_err(|error| LogError::flush(self.directory.path(), error))?;
         Ok(after != before)
     }
 }

@@ -1,35 +1,32 @@
 //! A log's handle and its internal state.
 
-use std::cell::{Cell, RefCell, RefMut};
+use std::any::Any;
+use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{
-    Monotonic, Offset, Timestamp, TopicId, TopicIdPartition, TopicPartition, prefetch,
-};
-use ringlog_formats::log_state::{LogState, ProducerReset};
-use ringlog_runtime::io::{Notify, Permit, Reactor, Semaphore};
+use ringlog_base::types::{Offset, TopicId, TopicIdPartition, TopicPartition, prefetch};
+use ringlog_formats::log_state::LogState;
+use ringlog_runtime::io::{Notify, Reactor, Semaphore};
 
-use super::aborts::aborted::TransactionState;
-use super::cleaner::CleanerState;
-use super::read::ahead::ReadAhead;
-use super::read::history::History;
-use super::read::reader::{self, Turn};
-use super::recovery::checkpoint::CheckpointFile;
-use super::recovery::open_error::OpenError;
-use super::recovery::truncated::TruncatedFiles;
-use super::replica::replication::ReplicationState;
 use super::schedule::{Ends, Safety, Slot, WriteState};
 use super::segment::Segment;
-use super::write::readers::Readers;
-use super::write::tail::Tail;
-use super::{
-    AppendPlan, BatchToAppend, BorrowedBatch, BrokenRule, DirectMode, LogConfig, LogDirectory,
-    LogError, LogProgress, OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset,
-    VerifyPace,
-};
+use super::{BrokenRule, LogConfig, LogDirectory, LogError, LogProgress, OnProgress};
+use crate::log::names::FUTURE_SUFFIX;
+use crate::log::offset_files::high_watermarks::HighWatermark;
+use crate::log::space::space_wait::SpaceWait;
+use crate::log::state::checkpoint_file::CheckpointFile;
+use crate::log::state::cleaner::CleanerState;
+use crate::log::state::history::History;
+use crate::log::state::read_ahead::ReadAhead;
+use crate::log::state::readers::Readers;
+use crate::log::state::replication::ReplicationState;
+use crate::log::state::tail::Tail;
+use crate::log::state::transactions::TransactionState;
+use crate::log::state::truncated::TruncatedFiles;
+use crate::log::{CheckpointEntry, extension};
 
 /// What a log is opened with.
 pub struct OpenLog {
@@ -143,13 +140,17 @@ impl Core {
 impl Drop for LogInner {
     fn drop(&mut self) {
         let core = self.core.get_mut();
-        let ends = self.directory.schedule(|it| it.remove(self.slot)).ends();
+        let ends = self
+            .directory
+            .scheduling()
+            .schedule(|it| it.remove(self.slot))
+            .ends();
         let unwritten = ends.appended.bytes - ends.written.bytes;
         // A deletion does not bring its segments into their final form.
         for segment in core.segments.values() {
-            self.directory.keep_ahead(segment, 0);
+            self.directory.ahead_budget().keep(segment, 0);
         }
-        self.directory.space().settle(unwritten);
+        self.directory.space().share().settle(unwritten);
         self.directory.tail_budget().remove_unwritten(unwritten);
         if core.tail.written_count() > 0 {
             self.directory.tail_budget().log_dropped();
@@ -176,7 +177,7 @@ impl LogInner {
         moved: Option<(WriteState, ReplicationState)>,
     ) -> Rc<LogInner> {
         let name = path.as_os_str().as_encoded_bytes();
-        let is_future = name.ends_with(super::replica::future::FUTURE_SUFFIX.as_bytes());
+        let is_future = name.ends_with(FUTURE_SUFFIX.as_bytes());
         let (writes, replication) = moved.unwrap_or_else(|| {
             let writes = WriteState::new(state.log_end_offset, promise(&options.config));
             (writes, ReplicationState::default())
@@ -193,7 +194,9 @@ impl LogInner {
             core: RefCell::new(core),
             on_progress: options.on_progress,
             progressed: Notify::new(),
-            slot: directory.schedule(|it| it.insert(log.clone(), writes)),
+            slot: directory
+                .scheduling()
+                .schedule(|it| it.insert(log.clone(), writes)),
             membership: Cell::new(None),
             flush_timer_armed: Cell::new(false),
             is_closed: Cell::new(false),
@@ -285,67 +288,117 @@ impl LogInner {
         }
     }
 
-    /// Adds a batch to the active segment, whose size and offset limits must allow it.
-    pub(super) fn push(self: &Rc<LogInner>, batch: &BorrowedBatch<'_>) {
-        assert!(
-            batch.last_offset >= batch.base_offset,
-            "a batch has records"
-        );
-        let mut core = self.core.borrow_mut();
-        let active = Rc::clone(core.active());
-        let (position, size) = (active.size.get(), batch.size() as u64);
-        let index = active.loaded_index().expect("the active index is loaded");
-        index.borrow_mut().add_batch(
-            batch.last_offset,
-            batch.max_timestamp,
-            position,
-            size,
-            self.config.borrow().index_interval_bytes,
-        );
-        active.size.set(position + size);
-        active.end_offset.set(batch.last_offset + 1);
-        if core.tail.is_predicted(batch.size())
-            && let Some(positions) = self.directory.positions().filter(|_| !self.is_future)
-        {
-            positions.appended(self.key(), batch.body, position + size);
-        }
-        (core.tail).push(batch, active, position, self.ends().appended.bytes);
-        drop(core);
-        super::write::writer::appended(self, size, batch.base_offset..batch.last_offset + 1);
-        self.directory.space().charge(size);
-        self.directory.tail_budget().add_unwritten(size);
-        self.directory.checkpoints().resume();
-    }
-
     /// Flushes everything that is appended now and waits for it.
     pub(super) async fn flush_all(self: &Rc<LogInner>) -> Result<(), LogError> {
         self.flush_to(self.ends().appended.bytes).await
     }
+
+    /// Starts an operation that waits for free space until the log is closed.
+    pub(super) fn space_wait(&self) -> SpaceWait<'_> {
+        self.directory.space().wait_while_open(&self.is_closed)
+    }
+
+    /// Returns the log's entry in the file of high watermarks, once it has one.
+    pub(super) fn high_watermark_entry(&self) -> Option<(TopicPartition, HighWatermark)> {
+        let offset = self.replication.high_watermark.get()?;
+        Some((
+            self.partition.clone(),
+            HighWatermark::new(self.topic_id, offset),
+        ))
+    }
+
+    /// Gives a log that has just been opened its checkpointed high watermark.
+    pub(super) fn restore_high_watermark(&self, checkpointed: Option<Offset>) {
+        let state = self.state.borrow();
+        let known = checkpointed.map(|it| it.clamp(state.log_start_offset, state.log_end_offset));
+        self.replication.high_watermark.set(known);
+        self.replication
+            .checkpointed_high_watermark
+            .set(known.unwrap_or(0));
+    }
+
+    pub(super) fn checkpoint_entry(&self) -> CheckpointEntry {
+        CheckpointEntry {
+            partition: self.partition.clone(),
+            recovery_point: self.checkpoint.recovery_point(),
+            log_start_offset: self.state.borrow().log_start_offset,
+        }
+    }
+
+    /// Logs and counts corruption. A corrupt index is rebuilt, so only segments mark the log.
+    pub(super) fn note_corruption(&self, error: &LogError) {
+        if let LogError::Corrupt { path, .. } = error
+            && path.extension() == Some(extension::LOG.as_ref())
+        {
+            self.replication.has_corruption.set(true);
+        }
+        self.directory.note_corruption(error);
+    }
+
+    pub(super) fn write_state(&self) -> Ref<'_, WriteState> {
+        Ref::map(self.directory.scheduling().scheduler(), |it| {
+            it.state(self.slot)
+        })
+    }
+
+    pub(super) fn ends(&self) -> Ends {
+        self.write_state().ends()
+    }
+
+    /// Applies an event to the log's part of the scheduler.
+    pub(super) fn schedule<T>(&self, event: impl FnOnce(&mut WriteState) -> T) -> T {
+        self.directory
+            .scheduling()
+            .schedule(|it| it.change(self.slot, event))
+    }
+
+    /// Notes that something which kept the log from writing has ended.
+    pub(super) fn retry_writes(&self) {
+        self.schedule(|_| ());
+    }
+
+    /// Waits until the segments have the first `bytes`.
+    pub(super) async fn write_to(&self, bytes: u64) -> Result<(), LogError> {
+        self.schedule(|it| it.demand_write(bytes));
+        self.wait_until(|it| it.written.bytes >= bytes).await
+    }
+
+    /// Waits until the first `bytes` are durable in the segments.
+    pub(super) async fn flush_to(&self, bytes: u64) -> Result<(), LogError> {
+        self.write_to(bytes).await?;
+        self.schedule(|it| it.demand_sync(bytes));
+        self.wait_until(|it| it.synced.bytes >= bytes).await
+    }
+
+    /// Starts to flush all that survives a kill.
+    pub(super) fn flush_written(&self) {
+        self.schedule(|it| it.demand_sync(it.ends().kill_safe.bytes));
+    }
+
+    /// Reports that more of the log survives a kill, and applies `flush.messages` and `flush.ms`.
+    pub(super) fn acknowledge(self: &Rc<Self>) {
+        if !self.flushes_before_ack() {
+            let (config, ends) = (self.config.borrow(), self.ends());
+            if ends.kill_safe.end - ends.power_safe.end >= config.flush_messages {
+                self.flush_written();
+            } else if config.flush_ms != i64::MAX && !self.flush_timer_armed.replace(true) {
+                let (log, reactor) = (Rc::downgrade(self), self.reactor.clone());
+                let wait = Duration::from_millis(config.flush_ms.max(0) as u64);
+                let flushing = async move {
+                    reactor.sleep(wait).await;
+                    if let Some(log) = log.upgrade() {
+                        log.flush_timer_armed.set(false);
+                        log.flush_written();
+                    }
+                };
+                self.reactor.spawn(flushing).detach();
+            }
+        }
+        self.tell_progress();
+    }
 }
 
 impl Log {
-    /// Opens a log. Creates it if it does not exist, and recovers it unless it was stopped cleanly.
-    ///
-    /// Returns [`LogError::Corrupt`], and changes nothing, if a torn write cannot explain the
-    /// files.
-    pub async fn open(
-        directory: &LogDirectory,
-        options: OpenLog,
-    ) -> Result<(Log, RecoveryReport), LogError> {
-        let opened = Log::open_with_cause(directory, options, None).await;
-        opened.map_err(|failure| failure.error().clone())
-    }
-
-    /// Opens a log like [`Log::open`], and classifies a failure by its remedy.
-    pub async fn open_with_cause(
-        directory: &LogDirectory,
-        options: OpenLog,
-        producer_reset: Option<ProducerReset>,
-    ) -> Result<(Log, RecoveryReport), OpenError> {
-        let opened = super::open::open(directory, options, producer_reset).await;
-        opened.inspect_err(|failure| directory.fail_if_flush(failure.error()))
-    }
-
     pub fn partition(&self) -> &TopicPartition {
         &self.inner.partition
     }
@@ -393,42 +446,6 @@ impl Log {
         }
     }
 
-    /// Rolls the segment if the batch does not fit. Call it before the state machine accepts the
-    /// batch, because the roll's producer snapshot must not include it.
-    pub fn prepare_append(&self, plan: &AppendPlan, now: Timestamp) {
-        if self.inner.check_open().is_ok() {
-            super::write::roll::roll_if_needed(&self.inner, plan, now);
-        }
-    }
-
-    /// Appends a batch at the log end. It is written and flushed after this call returns. A failed
-    /// or closed log ignores the batch. A transactional batch or a marker also updates
-    /// [`Log::state`], which therefore must not be borrowed.
-    pub fn append(&self, batch: BatchToAppend) {
-        self.append_borrowed(&batch.borrowed());
-    }
-
-    /// Like [`Log::append`].
-    pub fn append_borrowed(&self, batch: &BorrowedBatch<'_>) {
-        if self.inner.check_open().is_err() {
-            return;
-        }
-        let inner = &self.inner;
-        assert!(
-            !inner.is_truncating.get(),
-            "{} is being truncated",
-            inner.partition
-        );
-        assert_eq!(
-            batch.base_offset,
-            inner.core.borrow().active().end_offset.get(),
-            "a batch continues the log {}",
-            inner.partition
-        );
-        super::write::transactional::appending(inner, batch);
-        inner.push(batch);
-    }
-
     /// Returns whether the log is open and its directory has not failed. Otherwise [`Log::append`]
     /// does nothing, so the partition's state machine must not accept a batch either.
     pub fn takes_batches(&self) -> bool {
@@ -459,25 +476,6 @@ impl Log {
         ends.appended.bytes - ends.kill_safe.bytes
     }
 
-    /// Returns the unwritten bytes of all logs in its directory, on all shards. Their memory is not
-    /// freed until the disk has written them.
-    pub fn unwritten_bytes_of_directory(&self) -> u64 {
-        self.inner.directory.unwritten().total()
-    }
-
-    /// Returns whether this shard has pending writes in the log's directory, and none has made
-    /// progress for `time`.
-    pub fn is_directory_stuck(&self, time: Duration) -> bool {
-        let directory = &self.inner.directory;
-        let changed_at = match self.is_directory_out_of_space() {
-            // Failed retries are no progress.
-            true => Monotonic(0),
-            false => directory.disk().last_changed_at(),
-        };
-        let journal = directory.journal().map(Rc::as_ref);
-        directory.unwritten().is_stuck(time, changed_at, journal)
-    }
-
     /// Written bytes that no flush has made durable.
     pub fn unflushed_bytes(&self) -> u64 {
         let ends = self.inner.ends();
@@ -494,18 +492,13 @@ impl Log {
         self.inner.flush_all().await
     }
 
-    /// Makes everything that is written durable, even if the directory is full.
-    pub async fn harden(&self) -> Result<(), LogError> {
-        super::write::committer::harden(&self.inner).await
-    }
-
     /// Changes the settings. Recovery sees a new durability mode once a checkpoint has recorded it.
     pub fn set_config(&self, config: LogConfig) {
         let is_new = *self.inner.config.borrow() != config;
         if is_new {
             self.inner.schedule(|it| it.set_guarantee(promise(&config)));
             self.inner.config.replace(config);
-            self.inner.directory.want_checkpoint(&self.inner);
+            self.inner.directory.checkpoints().want(&self.inner);
         }
     }
 
@@ -528,46 +521,6 @@ impl Log {
         self.inner.generation.get()
     }
 
-    /// Reads what is in memory, without waiting.
-    pub fn read(&self, request: ReadRequest) -> Result<ReadOutcome, LogError> {
-        self.read_taking(request, usize::MAX)
-    }
-
-    /// Like [`Log::read`], but returns the bytes of whole batches only up to `taken_size_max`. The
-    /// other batches are only measured, and pin no memory. They can be read later, unless the log
-    /// is truncated in between.
-    pub fn read_taking(
-        &self,
-        request: ReadRequest,
-        taken_size_max: usize,
-    ) -> Result<ReadOutcome, LogError> {
-        reader::read(&self.inner, &request, taken_size_max)
-    }
-
-    /// Reads from memory, or from disk if necessary.
-    pub async fn read_cold(&self, request: ReadRequest) -> Result<ReadBatches, LogError> {
-        reader::read_cold(&self.inner, request).await
-    }
-
-    /// Waits until the directory's budget for client reads has the bytes that the request reads at
-    /// once. Dropping the future cancels the wait.
-    pub async fn cold_turn(&self, request: &ReadRequest) -> Turn<'_> {
-        Turn::begin(self.inner.directory.cold_reads().turns(), request).await
-    }
-
-    /// Like [`Log::read_cold`], with the bytes that `turn` has reserved. It waits for more if the
-    /// first batch is larger. They stay reserved until the permit is dropped.
-    ///
-    /// **Invariant:** the future is never dropped early, as the disk may still write to its memory.
-    pub async fn read_cold_in_turn(
-        &self,
-        request: ReadRequest,
-        mut turn: Turn<'_>,
-    ) -> Result<(ReadBatches, Option<Permit>), LogError> {
-        let read = self.read_direct(request, DirectMode::Once, &mut turn);
-        Ok((read.await?.0, turn.permit))
-    }
-
     /// Returns whether reads from its directory are in flight, and none has progressed for `time`.
     pub fn is_reading_stuck(&self, time: Duration) -> bool {
         self.inner.directory.cold_reads().are_stuck(time)
@@ -579,75 +532,13 @@ impl Log {
         self.inner.directory.cold_reads().may_begin(time)
     }
 
-    /// The first record below `end_bound` that is not earlier than `timestamp`.
-    pub async fn offset_for_timestamp(
-        &self,
-        timestamp: Timestamp,
-        end_bound: Offset,
-    ) -> Result<Option<TimestampOffset>, LogError> {
-        let _read = self.inner.directory.cold_reads().begin();
-        super::read::time_lookup::offset_for_timestamp(&self.inner, timestamp, end_bound).await
+    /// Notes where a consumer will read next. `reader` identifies it for as long as it exists.
+    pub fn reader_reached<T: Any>(&self, reader: &std::sync::Weak<T>, next_offset: Offset) {
+        self.inner.readers.borrow_mut().advance(reader, next_offset);
     }
 
-    /// The record below `end_bound` with the largest timestamp, the first of several (ListOffsets
-    /// -3, KIP-734).
-    pub async fn max_timestamp(
-        &self,
-        end_bound: Offset,
-    ) -> Result<Option<TimestampOffset>, LogError> {
-        let _read = self.inner.directory.cold_reads().begin();
-        super::read::time_lookup::max_timestamp(&self.inner, end_bound).await
-    }
-
-    /// Verifies all sealed segments, no faster than `pace` allows. Each corruption is logged and
-    /// counted once. An error means that the segments could not be read.
-    pub async fn verify(&self, pace: VerifyPace) -> Result<(), LogError> {
-        super::read::verification::verify(&self.inner, pace).await
-    }
-
-    /// Returns what the log's retention settings remove, without moving the start. It rolls the
-    /// active segment if that has expired too. Without `now`, only the size limit applies.
-    pub async fn expiry(
-        &self,
-        high_watermark: Offset,
-        now: Option<Timestamp>,
-    ) -> Result<super::Expiry, LogError> {
-        super::retention::log_start::expiry(&self.inner, high_watermark, now).await
-    }
-
-    /// Raises the log start offset to `offset`, but not above the log end, and returns whether it
-    /// rose. On return it is durable, and reads below it are rejected.
-    pub async fn raise_log_start(&self, offset: Offset) -> Result<bool, LogError> {
-        super::retention::log_start::raise_log_start(&self.inner, offset).await
-    }
-
-    /// Deletes the segments that lie wholly below both `below` and the durable log start offset,
-    /// and returns their number. Their files are renamed to `.deleted`, and removed after
-    /// `file.delete.delay.ms`. Reads in progress can finish.
-    pub async fn drop_old_segments(&self, below: Offset) -> Result<usize, LogError> {
-        super::retention::log_start::drop_old_segments(&self.inner, below).await
-    }
-
-    /// Removes the batch that contains `offset` and all later batches. Returns the new log end,
-    /// which is durable, or [`LogError::OffsetOutOfRange`] below the log start offset.
-    ///
-    /// Nothing may be appended until it returns. The remaining batches stay readable, and retries
-    /// of them are still recognized.
-    pub async fn truncate_to(&self, offset: Offset) -> Result<Offset, LogError> {
-        super::replica::truncation::truncate_to(&self.inner, offset).await
-    }
-
-    /// Stops and closes the log. It writes and flushes all batches, truncates the active segment to
-    /// its data, and writes the indexes, the snapshot and the checkpoint.
-    pub async fn stop(&self) -> Result<(), LogError> {
-        let stopped = super::stop::stop(&self.inner).await;
-        stopped.inspect_err(|error| self.inner.directory.fail_if_flush(error))
-    }
-
-    /// Stops and deletes the log. On return its directory is renamed to
-    /// `<topic>-<n>.<uuid>-delete`, and it is removed later.
-    pub async fn delete(&self) -> Result<(), LogError> {
-        let deleted = super::stop::delete(&self.inner).await;
-        deleted.inspect_err(|error| self.inner.directory.fail_if_flush(error))
+    /// Makes the batches that were just appended survive a kill without waiting for their flush.
+    pub fn hurry_write(&self) {
+        self.inner.schedule(WriteState::hurry);
     }
 }

@@ -1,15 +1,21 @@
 //! Kafka's checkpoint files of a log directory, which list an offset for each partition.
 
+pub(super) mod high_watermarks;
+
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::rc::Rc;
 
 use ringlog_base::types::{Offset, TopicPartition};
 use ringlog_formats::log_state::{VERIFICATION_FILE, decode_offsets, encode_offsets};
 use ringlog_runtime::io::DiskFacts;
 
-use super::open::SMALL_FILE_SIZE_MAX;
-use super::write::flush_file::is_replaceable_flush_file;
-use super::{CheckpointEntry, LogDirectory, LogError};
+use super::LogError;
+use crate::log::directory_io::DirectoryIo;
+use crate::log::flusher::flush_file::is_replaceable_flush_file;
+use crate::log::names::SMALL_FILE_SIZE_MAX;
+use high_watermarks::{HighWatermarkFile, REPLICATION_CHECKPOINT};
 
 /// Kafka's checkpoint files of a log directory.
 const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
@@ -26,11 +32,60 @@ pub fn is_rewritten_file(name: &str, facts: &DiskFacts) -> bool {
         .contains(&name)
 }
 
-impl LogDirectory {
+/// One log's entry in the directory's checkpoint files.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CheckpointEntry {
+    pub partition: TopicPartition,
+    pub recovery_point: Offset,
+    pub log_start_offset: Offset,
+}
+
+/// One shard's view of the files. It keeps the entries of the logs that it has stopped.
+pub struct OffsetFiles {
+    directory: Rc<DirectoryIo>,
+    stopped: RefCell<Vec<CheckpointEntry>>,
+    high_watermarks: HighWatermarkFile,
+}
+
+impl OffsetFiles {
+    pub(super) fn new(directory: &Rc<DirectoryIo>) -> OffsetFiles {
+        OffsetFiles {
+            directory: Rc::clone(directory),
+            stopped: RefCell::default(),
+            high_watermarks: HighWatermarkFile::new(Rc::clone(directory)),
+        }
+    }
+
+    pub fn high_watermarks(&self) -> &HighWatermarkFile {
+        &self.high_watermarks
+    }
+
+    pub(super) async fn load_high_watermarks(&self) {
+        let entries = self.read_offsets(REPLICATION_CHECKPOINT).await;
+        self.high_watermarks.load(entries);
+    }
+
+    /// Keeps the entry of a stopped log.
+    pub(super) fn keep(&self, entry: CheckpointEntry) {
+        self.stopped.borrow_mut().push(entry);
+    }
+
+    pub(super) fn of_stopped_logs(&self) -> Vec<CheckpointEntry> {
+        self.stopped.borrow().clone()
+    }
+
+    /// Forgets a stopped log, which is being opened again or has left the directory.
+    pub(super) fn forget(&self, partition: &TopicPartition) {
+        self.stopped
+            .borrow_mut()
+            .retain(|entry| entry.partition != *partition);
+        self.high_watermarks.take(partition);
+    }
+
     /// Writes `recovery-point-offset-checkpoint` and `log-start-offset-checkpoint`, if the
     /// directory is still there.
     pub async fn write_checkpoints(&self, entries: &[CheckpointEntry]) -> Result<(), LogError> {
-        self.current_space(self.disk()).await?;
+        self.directory.current_space(self.directory.disk()).await?;
         let recovery_points = entries.iter().map(|e| (&e.partition, e.recovery_point));
         let log_starts = entries
             .iter()
@@ -41,17 +96,9 @@ impl LogDirectory {
             (RECOVERY_POINT_CHECKPOINT, encode_offsets(recovery_points)),
             (LOG_START_CHECKPOINT, encode_offsets(log_starts.into_iter())),
         ] {
-            self.replace_file(name, text).await?;
+            self.directory.replace_file(name, text).await?;
         }
         Ok(())
-    }
-
-    /// Replaces a small file of the directory; durable when it returns.
-    pub async fn replace_file(&self, name: &str, text: String) -> Result<(), LogError> {
-        let path = self.path().join(name);
-        let written = self.disk().write_file(&path, text.into_bytes()).await;
-        let written = written.map_err(|error| LogError::replacing(&path, error));
-        written.inspect_err(|error| self.fail_if_flush(error))
     }
 
     /// Reads each log's start offset and recovery point from the checkpoint files. An unreadable
@@ -66,9 +113,13 @@ impl LogDirectory {
         logs.collect()
     }
 
-    pub(super) async fn read_offsets(&self, name: &str) -> BTreeMap<TopicPartition, Offset> {
-        let path = self.path().join(name);
-        let read = self.disk().read_file(&path, SMALL_FILE_SIZE_MAX).await;
+    async fn read_offsets(&self, name: &str) -> BTreeMap<TopicPartition, Offset> {
+        let path = self.directory.path().join(name);
+        let read = self
+            .directory
+            .disk()
+            .read_file(&path, SMALL_FILE_SIZE_MAX)
+            .await;
         let text = read.unwrap_or_default();
         decode_offsets(&String::from_utf8_lossy(&text)).unwrap_or_default()
     }

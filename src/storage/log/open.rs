@@ -3,6 +3,12 @@
 //!
 //! After a clean stop, the checkpoint is at the log end, so there is nothing to scan.
 
+mod aborts;
+mod inventory;
+mod log_end;
+mod start;
+mod truncated;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,67 +22,62 @@ use ringlog_formats::log_state::{
 };
 use ringlog_runtime::io::{Boxed, File, IoClass};
 
-use crate::log::aborts::aborted_recovery;
 use crate::log::index::entries::SegmentIndex;
 use crate::log::index::files::IndexFiles;
-use crate::log::journal::{self, claim::Claim};
+use crate::log::journal::claim::{Claim, Claimant};
 use crate::log::log::{Core, LogInner};
-use crate::log::recovery::checkpoint::{self, CHECKPOINT_FILE, CheckpointFile};
-use crate::log::recovery::log_end::SegmentEnd;
-use crate::log::recovery::open_error::OpenError;
-use crate::log::recovery::recovery_start::{OpenCheckpoint, Start};
+use crate::log::names::SMALL_FILE_SIZE_MAX;
 use crate::log::recovery::scan::Scan;
-use crate::log::recovery::truncated::TruncatedFiles;
 use crate::log::recovery::written_mark;
 use crate::log::removal::Target;
 use crate::log::replay::batches::{ScanStop, SegmentScan};
 use crate::log::replica::replication::append_batches;
 use crate::log::replica::restart;
 use crate::log::retention::log_start;
-use crate::log::segment::{Segment, align_down, extension, parse_segment_name, segment_path};
+use crate::log::segment::{Segment, align_down};
 use crate::log::segment_files::remove_files;
+use crate::log::state::checkpoint_file::CheckpointFile;
+use crate::log::state::truncated::TruncatedFiles;
 use crate::log::write::roll;
 use crate::log::{
-    BrokenRule, DamageReport, Landmark, Log, LogDirectory, LogError, OpenLog, RecoveryReport,
-    cleaner,
+    BrokenRule, CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OpenError,
+    OpenLog, PARTITION_METADATA, RecoveryReport, checkpoint, cleaner, extension, journal,
+    parse_segment_name, segment_path,
 };
-
-/// Largest small file that is read.
-pub(super) const SMALL_FILE_SIZE_MAX: usize = 64 << 20;
-
-pub const PARTITION_METADATA: &str = "partition.metadata";
+use log_end::SegmentEnd;
+use start::{OpenCheckpoint, Start};
 
 /// A log that is being opened.
-pub(super) struct Opening<'a> {
-    pub(super) directory: &'a LogDirectory,
-    pub(super) options: &'a OpenLog,
-    pub(super) path: PathBuf,
-    pub(super) report: RecoveryReport,
+struct Opening<'a> {
+    directory: &'a LogDirectory,
+    options: &'a OpenLog,
+    path: PathBuf,
+    report: RecoveryReport,
     /// Sizes of the `.log` files by base offset.
-    pub(super) files: BTreeMap<Offset, u64>,
+    files: BTreeMap<Offset, u64>,
     /// Sizes of the `.txnindex` files by base offset.
-    pub(super) txn_indexes: BTreeMap<Offset, u64>,
+    txn_indexes: BTreeMap<Offset, u64>,
     /// Base offsets of the `.index` files.
-    pub(super) indexes: Vec<Offset>,
+    indexes: Vec<Offset>,
     /// Offsets of the `.snapshot` files.
-    pub(super) snapshots: Vec<Offset>,
+    snapshots: Vec<Offset>,
     /// The `.manifest` files by base offset; `None` for a corrupt one.
-    pub(super) manifests: BTreeMap<Offset, Option<SegmentManifest>>,
+    manifests: BTreeMap<Offset, Option<SegmentManifest>>,
     /// Files that are marked as deleted, with their sizes.
-    pub(super) leftovers: Vec<(PathBuf, u64)>,
+    leftovers: Vec<(PathBuf, u64)>,
     /// The offset of a restart that a crash interrupted.
-    pub(super) restart: Option<Offset>,
+    restart: Option<Offset>,
     /// Segments below this offset were missing at an earlier startup, and are never deleted by one.
-    pub(super) missing_end: Offset,
+    missing_end: Offset,
     /// Whether the files have changed or will change, so that the log needs a new checkpoint.
-    pub(super) is_changed: bool,
-    pub(super) claim: Claim,
-    pub(super) truncated: TruncatedFiles,
+    is_changed: bool,
+    claim: Claim,
+    truncated: TruncatedFiles,
     producer_reset: Option<ProducerReset>,
 }
 
 /// See [`Log::open`].
-pub(super) async fn open(
+async fn open(
     directory: &LogDirectory,
     options: OpenLog,
     producer_reset: Option<ProducerReset>,
@@ -84,7 +85,7 @@ pub(super) async fn open(
     let path = directory.path().join(options.partition.to_string());
     let key = options.key();
     let opened = open_at(directory, options, path.clone(), producer_reset).await;
-    opened.inspect_err(|_| directory.failed_to_open(key, &path))
+    opened.inspect_err(|_| directory.journaling().failed_to_open(key, &path))
 }
 
 /// Opens the log in `path`, which is in `directory`.
@@ -115,7 +116,7 @@ pub(super) fn open_at(
         let is_new = opening.report.created && state.log_end_offset == before.state.log_end_offset;
         let checkpoint_file = match (file, slot) {
             (Some(file), Some(slot)) => {
-                checkpoint::make_durable(directory, &file).await?;
+                checkpoint::make_durable(directory.flusher(), &file).await?;
                 opening.drop_below(&mut core.segments, &before).await?;
                 CheckpointFile::new(file, &before, slot)
             }
@@ -138,7 +139,9 @@ pub(super) fn open_at(
         let (is_changed, mut report, path) = (opening.is_changed, opening.report, opening.path);
         count_landmarks(directory, &report, &state, &before);
         let (leftovers, claim, truncated) = (opening.leftovers, opening.claim, opening.truncated);
-        directory.remove_later(Duration::ZERO, Target::Files(leftovers), Vec::new());
+        directory
+            .removals()
+            .remove_later(Duration::ZERO, Target::Files(leftovers), Vec::new());
         let contents = (state, core);
         let log = LogInner::new(directory, options, path, contents, checkpoint_file, None);
         log.replication.producer_reset.set(producer_reset);
@@ -198,7 +201,7 @@ async fn settle(
     found: Found,
     before: &RecoveryCheckpoint,
 ) -> Result<(), LogError> {
-    aborted_recovery::finish(log).await?;
+    aborts::finish(log).await?;
     let active = Rc::clone(log.core.borrow().active());
     match found {
         Found::WithoutCheckpoint => {
@@ -210,7 +213,7 @@ async fn settle(
     }
     log.directory.register(log);
     match found {
-        Found::Changed => log.directory.want_checkpoint(log),
+        Found::Changed => log.directory.checkpoints().want(log),
         Found::New | Found::WithoutCheckpoint | Found::AsStopped => {}
     }
     Ok(())
@@ -238,6 +241,20 @@ impl<'a> Opening<'a> {
         }
     }
 
+    /// Finds the batches that old journals have for the log.
+    async fn claim_batches(&mut self, has_checkpoint_file: bool) -> Result<(), OpenError> {
+        let log = Claimant {
+            options: self.options,
+            path: &self.path,
+            report: &self.report,
+            has_history: has_checkpoint_file || self.files.values().any(|size| *size > 0),
+        };
+        self.directory
+            .journaling()
+            .claim_batches(&log, &mut self.claim)
+            .await
+    }
+
     /// Opens the checkpoint and takes the inventory, after completing an interrupted restart.
     async fn lock_and_list(&mut self) -> Result<Option<OpenCheckpoint>, LogError> {
         loop {
@@ -260,6 +277,7 @@ impl<'a> Opening<'a> {
             Ok(entries) => entries,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 self.directory
+                    .journaling()
                     .release_predecessor(self.options.key())
                     .await?;
                 // Parents are not created: a missing log directory must not return with only this
@@ -323,7 +341,7 @@ impl<'a> Opening<'a> {
         written.map_err(|error| LogError::replacing(&path, error))
     }
 
-    pub(super) async fn read_text(&self, path: &Path) -> Result<String, LogError> {
+    async fn read_text(&self, path: &Path) -> Result<String, LogError> {
         let read = self
             .directory
             .disk()
@@ -581,7 +599,7 @@ impl<'a> Opening<'a> {
     }
 
     /// Opens a segment, once the previous process's last write to it has completed (rule 4).
-    pub(super) async fn open_segment(&self, path: &Path) -> Result<File, LogError> {
+    async fn open_segment(&self, path: &Path) -> Result<File, LogError> {
         let disk = self.directory.disk();
         let opened = disk
             .open(path, self.directory.locked_for_writing(false))
@@ -598,7 +616,9 @@ impl<'a> Opening<'a> {
         state: &LogState,
     ) -> Result<(), LogError> {
         let files = IndexFiles::of(index);
-        files.write_or_remove(self.directory, &self.path).await?;
+        files
+            .write_or_remove(self.directory.space(), &self.path)
+            .await?;
         let end = state.log_end_offset;
         if self.snapshots.contains(&end) {
             return Ok(());
@@ -610,11 +630,7 @@ impl<'a> Opening<'a> {
     }
 
     /// Removes the segments and snapshots after the log end.
-    pub(super) async fn drop_behind(
-        &mut self,
-        later: &[Offset],
-        end: Offset,
-    ) -> Result<(), LogError> {
+    async fn drop_behind(&mut self, later: &[Offset], end: Offset) -> Result<(), LogError> {
         self.keep_unless_empty(later).await?;
         let mut names = Vec::new();
         for &base_offset in later {
@@ -659,4 +675,28 @@ fn replay(log: &Rc<LogInner>, claim: Claim, report: &mut RecoveryReport) {
     let now = log.reactor.wall_clock();
     let append = |batch| append_batches(log, &batch, None, now);
     journal::replay::replay(log, claim, report, append);
+}
+
+impl Log {
+    /// Opens a log. Creates it if it does not exist, and recovers it unless it was stopped cleanly.
+    ///
+    /// Returns [`LogError::Corrupt`], and changes nothing, if a torn write cannot explain the
+    /// files.
+    pub async fn open(
+        directory: &LogDirectory,
+        options: OpenLog,
+    ) -> Result<(Log, RecoveryReport), LogError> {
+        let opened = Log::open_with_cause(directory, options, None).await;
+        opened.map_err(|failure| failure.error().clone())
+    }
+
+    /// Opens a log like [`Log::open`], and classifies a failure by its remedy.
+    pub async fn open_with_cause(
+        directory: &LogDirectory,
+        options: OpenLog,
+        producer_reset: Option<ProducerReset>,
+    ) -> Result<(Log, RecoveryReport), OpenError> {
+        let opened = open(directory, options, producer_reset).await;
+        opened.inspect_err(|failure| directory.fail_if_flush(failure.error()))
+    }
 }

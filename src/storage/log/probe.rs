@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 
 use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 
-use super::{LogDirectory, LogError, SpaceLevel};
-
-pub(super) const PROBE_FILE: &str = ".ringlog-probe";
+use super::{LogDirectory, LogError};
+use crate::log::names::PROBE_FILE;
 
 /// Only cluster nodes use it.
 pub struct DiskProbe {
@@ -21,13 +20,6 @@ struct Target {
     path: PathBuf,
     disk: Disk,
     file: Option<File>,
-}
-
-impl LogDirectory {
-    /// Returns whether the directory rejects records until space is freed.
-    pub fn is_at_reserve(&self) -> bool {
-        self.space_budget().level() == SpaceLevel::Full
-    }
 }
 
 impl DiskProbe {
@@ -58,11 +50,11 @@ impl DiskProbe {
     /// Writes to each disk and flushes. As anywhere, a failed flush fails the directory.
     async fn write(&mut self, position: u64, size: usize) -> bool {
         let directory = &self.directory;
-        if directory.is_stopped() || directory.is_at_reserve() {
+        if directory.is_stopped() || directory.space().is_at_reserve() {
             return false;
         }
         if self.journals.is_none() {
-            let folder = directory.journal_folder().await;
+            let folder = directory.journaling().folder().outside().await;
             self.journals = folder.map(|(path, disk)| Target::new(&path, &disk));
         }
         let mut has_written = true;

@@ -20,10 +20,10 @@ use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{File, Notify, OpenOptions};
 
 use super::removal_pace::{Pace, STEP_SIZE_MIN};
-use crate::log::detach::SegmentTable;
-use crate::log::log::LogInner;
+use crate::log::directory_io::DirectoryIo;
 use crate::log::segment::Segment;
-use crate::log::{BrokenRule, LogDirectory, LogError, zero_copy};
+use crate::log::space::space_monitor::DirectorySpace;
+use crate::log::{BrokenRule, LogError};
 
 /// How much longer a file stays for a response that has yet to send part of it.
 const SEND_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -70,17 +70,22 @@ impl<S> Removal<S> {
 pub(super) struct DetachedRemovals(Vec<(Monotonic, Removal<usize>)>);
 
 impl DetachedRemovals {
-    pub(super) fn take(log: &LogInner, segments: &mut SegmentTable) -> Self {
-        let mut due = log.directory.removals().due.borrow_mut();
-        let own = due.extract_if(.., |_, it| it.log_path() == Some(&log.path));
-        let own = own.map(|((at, _), removal)| (at, removal.map(|it| segments.add(&it))));
+    /// Takes the removals of the log in `path`. `index_of` replaces the references to segments.
+    pub(super) fn take(
+        removals: &Removals,
+        path: &Path,
+        mut index_of: impl FnMut(&Rc<Segment>) -> usize,
+    ) -> Self {
+        let mut due = removals.due.borrow_mut();
+        let own = due.extract_if(.., |_, it| it.log_path() == Some(path));
+        let own = own.map(|((at, _), removal)| (at, removal.map(|it| index_of(&it))));
         DetachedRemovals(own.collect())
     }
 
-    pub(super) fn attach(self, log: &Rc<LogInner>, segments: &[Rc<Segment>]) {
+    pub(super) fn attach(self, removals: &Removals, segments: &[Rc<Segment>]) {
         for (at, removal) in self.0 {
             let removal = removal.map(|it| Rc::clone(&segments[it]));
-            log.directory.removals().schedule(at, removal);
+            removals.schedule(at, removal);
         }
     }
 }
@@ -104,39 +109,78 @@ impl Removal {
 
     fn is_being_sent(&self) -> bool {
         let mut segments = self.segments.iter();
-        segments.any(|segment| zero_copy::is_being_sent(segment))
+        segments.any(|segment| segment.is_being_sent())
     }
 }
 
 /// A directory's pending removals, by due time.
-#[derive(Default)]
-pub(super) struct Removals {
-    pub(super) changed: Notify,
+pub struct Removals {
+    directory: Rc<DirectoryIo>,
+    space: Rc<DirectorySpace>,
+    delete_delay: Cell<Duration>,
+    changed: Notify,
     due: RefCell<BTreeMap<(Monotonic, u64), Removal>>,
     next_number: Cell<u64>,
     running_in: RefCell<Option<PathBuf>>,
     pace: Cell<Pace>,
 }
 
-impl LogDirectory {
-    /// Sets the most that one step frees of a deleted file.
-    pub fn limit_removal_steps(&self, size_max: u64) {
-        self.removals().pace.set(Pace::up_to(size_max));
-    }
-}
-
 impl Removals {
-    pub(super) fn is_running_in(&self, log_path: &Path) -> bool {
-        self.running_in.borrow().as_deref() == Some(log_path)
+    pub(super) fn new(space: &Rc<DirectorySpace>, delete_delay: Duration) -> Removals {
+        Removals {
+            directory: Rc::clone(space.directory()),
+            space: Rc::clone(space),
+            delete_delay: Cell::new(delete_delay),
+            changed: Notify::new(),
+            due: RefCell::default(),
+            next_number: Cell::new(0),
+            running_in: RefCell::default(),
+            pace: Cell::default(),
+        }
     }
 
-    pub(super) fn add(&self, at: Monotonic, target: Target, segments: Vec<Rc<Segment>>) {
+    /// Sets the most that one step frees of a deleted file.
+    pub fn limit_steps(&self, size_max: u64) {
+        self.pace.set(Pace::up_to(size_max));
+    }
+
+    /// Lets the task see that the directory has stopped or failed.
+    pub(super) fn wake_task(&self) {
+        self.changed.notify_all();
+    }
+
+    /// Sets how long the directories of logs that are deleted from now on are kept.
+    pub fn set_delete_delay(&self, delay: Duration) {
+        self.delete_delay.set(delay);
+    }
+
+    pub(super) fn delete_delay(&self) -> Duration {
+        self.delete_delay.get()
+    }
+
+    /// Removes, in the background, a directory that an earlier process marked as deleted. That
+    /// process may have been killed before the rename was durable.
+    pub fn remove_leftover(&self, directory: PathBuf) {
+        let target = Target::Directory {
+            path: directory,
+            is_moved_durably: false,
+        };
+        self.remove_later(Duration::ZERO, target, Vec::new());
+    }
+
+    /// Removes files or a directory after a delay, once `segments` have no readers.
+    pub(super) fn remove_later(&self, delay: Duration, target: Target, segments: Vec<Rc<Segment>>) {
+        let at = self.directory.reactor().now() + delay;
         let removal = Removal {
             target,
             segments,
             deadline: at + SEND_WAIT_MAX,
         };
         self.schedule(at, removal);
+    }
+
+    pub(super) fn is_running_in(&self, log_path: &Path) -> bool {
+        self.running_in.borrow().as_deref() == Some(log_path)
     }
 
     fn schedule(&self, at: Monotonic, removal: Removal) {
@@ -175,137 +219,151 @@ impl Removals {
         let due = self.due.borrow();
         due.first_key_value().map(|((at, _), _)| *at)
     }
-}
 
-/// The task that runs a directory's removals.
-pub(super) async fn run(directory: LogDirectory) {
-    let reactor = directory.reactor().clone();
-    let removals = directory.removals();
-    while !directory.removes_nothing() {
-        let changed = removals.changed.notified();
-        let now = reactor.now();
-        match removals.next_due() {
-            None => changed.await,
-            Some(at) if at > now && !directory.is_low_on_space() => {
-                let low = directory.space_budget().until_low();
-                reactor
-                    .timeout(at - now, futures_lite::future::or(changed, low))
-                    .await;
-            }
-            Some(_) => {
-                let next = removals.due.borrow_mut().pop_first();
-                let (_, removal) = next.expect("something is due");
-                let may_wait = now < removal.deadline && !directory.is_low_on_space();
-                if may_wait && removal.is_being_sent() {
-                    removals.schedule(now + SEND_CHECK_INTERVAL, removal);
-                } else {
-                    removals
-                        .running_in
-                        .replace(removal.log_path().map(Path::to_owned));
-                    let size = removal.size();
-                    remove(&directory, removal).await;
-                    removals.note_removal(size, now, reactor.now());
-                    removals.running_in.take();
+    /// Runs the removals until the directory stops or is lost.
+    pub(super) async fn run(&self) {
+        let reactor = self.directory.reactor();
+        while !self.directory.removes_nothing() {
+            let changed = self.changed.notified();
+            let now = reactor.now();
+            match self.next_due() {
+                None => changed.await,
+                Some(at) if at > now && !self.space.is_low() => {
+                    let low = self.space.budget().until_low();
+                    reactor
+                        .timeout(at - now, futures_lite::future::or(changed, low))
+                        .await;
+                }
+                Some(_) => {
+                    let next = self.due.borrow_mut().pop_first();
+                    let (_, removal) = next.expect("something is due");
+                    let may_wait = now < removal.deadline && !self.space.is_low();
+                    if may_wait && removal.is_being_sent() {
+                        self.schedule(now + SEND_CHECK_INTERVAL, removal);
+                    } else {
+                        self.running_in
+                            .replace(removal.log_path().map(Path::to_owned));
+                        let size = removal.size();
+                        self.remove(removal).await;
+                        self.note_removal(size, now, reactor.now());
+                        self.running_in.take();
+                    }
                 }
             }
         }
     }
-}
 
-async fn remove(directory: &LogDirectory, removal: Removal) {
-    for segment in &removal.segments {
-        if !directory.breaks(BrokenRule::RecyclesWhileRead) {
-            segment.unread().await;
+    async fn remove(&self, removal: Removal) {
+        for segment in &removal.segments {
+            if !self.directory.breaks(BrokenRule::RecyclesWhileRead) {
+                segment.unread().await;
+            }
+            segment.revoke_reads().await;
         }
-        zero_copy::revoke(segment).await;
-    }
-    let disk = directory.disk();
-    let (files, path) = match removal.target {
-        Target::Files(files) => (files, None),
-        Target::Directory {
-            path,
-            is_moved_durably,
-        } => {
-            if !is_moved_durably && let Err(error) = disk.sync_dir(directory.path()).await {
-                directory.fail(&LogError::flush(directory.path(), error));
+        let disk = self.directory.disk();
+        let (files, path) = match removal.target {
+            Target::Files(files) => (files, None),
+            Target::Directory {
+                path,
+                is_moved_durably,
+            } => {
+                if !is_moved_durably && let Err(error) = disk.sync_dir(self.directory.path()).await
+                {
+                    self.directory
+                        .fail(&LogError::flush(self.directory.path(), error));
+                    return;
+                }
+                let entries = disk.list_dir(&path).await.unwrap_or_default();
+                let files = entries.into_iter().filter(|entry| !entry.is_dir);
+                let files = files.map(|entry| (path.join(&entry.name), entry.size));
+                (files.collect(), Some(path))
+            }
+        };
+        for some in files.chunks(REMOVED_TOGETHER_MAX) {
+            if self.directory.removes_nothing() {
                 return;
             }
-            let entries = disk.list_dir(&path).await.unwrap_or_default();
-            let files = entries.into_iter().filter(|entry| !entry.is_dir);
-            let files = files.map(|entry| (path.join(&entry.name), entry.size));
-            (files.collect(), Some(path))
+            let removing = self.remove_files(some);
+            self.directory.working(Work::Deletion, removing).await;
         }
-    };
-    for some in files.chunks(REMOVED_TOGETHER_MAX) {
-        if directory.removes_nothing() {
+        if let Some(path) = &path
+            && let Err(error) = disk.remove_dir_all(path).await
+            && error.kind() != ErrorKind::NotFound
+        {
+            logging::warn!(path = %path.display(), %error,
+                "failed to remove a deleted log's directory; the next startup will retry");
+        }
+        let removed = path.as_ref().or(files.first().map(|(file, _)| file));
+        if let Some(parent) = removed.and_then(|removed| removed.parent())
+            && self.space.is_low()
+            && !self.directory.removes_nothing()
+        {
+            self.space.commit_freed_space(parent).await;
+        }
+    }
+
+    /// Truncates a file in steps, until at most one step remains.
+    async fn shrink(&self, file: &File) -> std::io::Result<()> {
+        let reactor = self.directory.reactor();
+        let mut left = file.size();
+        while !self.directory.removes_nothing() {
+            let mut pace = self.pace.get();
+            if self.space.is_low() {
+                pace = pace.hurried();
+            }
+            let step_size = pace.step_size.min(left);
+            if step_size > STEP_SIZE_MIN {
+                let metrics = self.directory.metrics();
+                metrics.count(ShardCounter::HurriedRemovalBytes, step_size);
+            }
+            if left <= pace.step_size {
+                break;
+            }
+            left -= step_size;
+            let started = reactor.now();
+            file.set_size(left).await?;
+            if let Some(pause) = pace.pause(reactor.now() - started) {
+                reactor.sleep(pause).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes files, large ones in steps. Ignores missing files.
+    async fn remove_files(&self, files: &[(PathBuf, u64)]) {
+        let disk = self.directory.disk();
+        let mut names = Vec::with_capacity(files.len());
+        for (path, size) in files {
+            let shrunk = match *size > STEP_SIZE_MIN {
+                true => self.shrink_to_nothing(path).await,
+                false => Ok(()),
+            };
+            match shrunk {
+                Ok(()) => names.push(path.clone()),
+                Err(error) => stays(path, &error),
+            }
+        }
+        if self.directory.removes_nothing() {
             return;
         }
-        let removing = remove_files(directory, some);
-        directory.working(Work::Deletion, removing).await;
+        let outcomes = disk.remove_each(names.clone()).await;
+        for (path, outcome) in names.iter().zip(outcomes) {
+            outcome.unwrap_or_else(|error| stays(path, &error));
+        }
     }
-    if let Some(path) = &path
-        && let Err(error) = disk.remove_dir_all(path).await
-        && error.kind() != ErrorKind::NotFound
-    {
-        logging::warn!(path = %path.display(), %error,
-            "failed to remove a deleted log's directory; the next startup will retry");
-    }
-    let removed = path.as_ref().or(files.first().map(|(file, _)| file));
-    if let Some(parent) = removed.and_then(|removed| removed.parent())
-        && directory.is_low_on_space()
-        && !directory.removes_nothing()
-    {
-        directory.commit_freed_space(parent).await;
-    }
-}
 
-/// Truncates a file in steps, until at most one step remains.
-async fn shrink(directory: &LogDirectory, file: &File) -> std::io::Result<()> {
-    let reactor = directory.reactor();
-    let mut left = file.size();
-    while !directory.removes_nothing() {
-        let mut pace = directory.removals().pace.get();
-        if directory.is_low_on_space() {
-            pace = pace.hurried();
-        }
-        let step_size = pace.step_size.min(left);
-        if step_size > STEP_SIZE_MIN {
-            let metrics = directory.metrics();
-            metrics.count(ShardCounter::HurriedRemovalBytes, step_size);
-        }
-        if left <= pace.step_size {
-            break;
-        }
-        left -= step_size;
-        let started = reactor.now();
-        file.set_size(left).await?;
-        if let Some(pause) = pace.pause(reactor.now() - started) {
-            reactor.sleep(pause).await;
-        }
-    }
-    Ok(())
-}
-
-/// Removes files, large ones in steps. Ignores missing files.
-async fn remove_files(directory: &LogDirectory, files: &[(PathBuf, u64)]) {
-    let disk = directory.disk();
-    let mut names = Vec::with_capacity(files.len());
-    for (path, size) in files {
-        let shrunk = match *size > STEP_SIZE_MIN {
-            true => shrink_to_nothing(directory, path).await,
-            false => Ok(()),
+    /// Does not shrink a file that has another name (a copy of the log may be made of hard links)
+    /// or whose pages a socket still holds.
+    async fn shrink_to_nothing(&self, path: &Path) -> std::io::Result<()> {
+        let options = OpenOptions {
+            write: true,
+            ..OpenOptions::default()
         };
-        match shrunk {
-            Ok(()) => names.push(path.clone()),
-            Err(error) => stays(path, &error),
+        let file = self.directory.disk().open(path, options).await?;
+        match file.has_one_name()? && matches!(file.release_pages(0).await, Ok(true)) {
+            true => self.shrink(&file).await,
+            false => Ok(()),
         }
-    }
-    if directory.removes_nothing() {
-        return;
-    }
-    let outcomes = disk.remove_each(names.clone()).await;
-    for (path, outcome) in names.iter().zip(outcomes) {
-        outcome.unwrap_or_else(|error| stays(path, &error));
     }
 }
 
@@ -313,19 +371,5 @@ fn stays(path: &Path, error: &std::io::Error) {
     if error.kind() != ErrorKind::NotFound {
         logging::warn!(path = %path.display(), %error,
             "failed to remove a deleted file; the next startup will retry");
-    }
-}
-
-/// Does not shrink a file that has another name (a copy of the log may be made of hard links) or
-/// whose pages a socket still holds.
-async fn shrink_to_nothing(directory: &LogDirectory, path: &Path) -> std::io::Result<()> {
-    let options = OpenOptions {
-        write: true,
-        ..OpenOptions::default()
-    };
-    let file = directory.disk().open(path, options).await?;
-    match file.has_one_name()? && matches!(file.release_pages(0).await, Ok(true)) {
-        true => shrink(directory, &file).await,
-        false => Ok(()),
     }
 }

@@ -1,69 +1,26 @@
 //! One segment of a log: its file, its indexes and the progress of its writes.
 
+pub(super) mod cached;
+pub(super) mod runs;
+
 use std::cell::{Cell, RefCell};
-use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::time::Duration;
 
 use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::SegmentManifest;
 use ringlog_runtime::io::{File, Notify, WRITE_UNIT};
 
 use super::LogError;
-use super::aborts::aborted::AbortIndex;
 use super::index::cache::FileFacts;
 use super::index::entries::SegmentIndex;
-use super::log::LogInner;
 use super::segment_state::{Phase, Preparation, Presence, SegmentState};
-use super::write::allocate_ahead::Allocation;
-use super::zero_copy::CachedSegment;
-
-/// How long recovery waits for the writes of a killed process.
-pub(super) const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
+use crate::log::abort_index::AbortIndex;
+use crate::log::directory_io::DirectoryIo;
+use crate::log::extension;
+use crate::log::segment_state::Allocation;
+use cached::CachedSegment;
 
 const UNIT: u64 = WRITE_UNIT as u64;
-
-/// Ends the name of a segment that recovery took out of the log.
-pub(super) const STRAY_SUFFIX: &str = ".stray";
-
-/// The files of a segment, by extension.
-pub mod extension {
-    pub const LOG: &str = "log";
-    pub const INDEX: &str = "index";
-    pub const TIME_INDEX: &str = "timeindex";
-    pub const SNAPSHOT: &str = "snapshot";
-    /// Only segments with aborted transactions have one.
-    pub(crate) const TXN_INDEX: &str = "txnindex";
-    /// Only cleaned segments have one.
-    pub(crate) const MANIFEST: &str = "manifest";
-    /// Commits a restart of the log at this offset, until it is complete.
-    pub(crate) const RESTART: &str = "restart";
-    /// Records that the log start offset rose to this offset because segments were missing.
-    pub(crate) const MISSING: &str = "missing";
-    /// Added to the name of a deleted file until it is removed.
-    pub const DELETED: &str = "deleted";
-
-    /// Every sealed segment has these.
-    pub(crate) const REQUIRED: [&str; 3] = [LOG, INDEX, TIME_INDEX];
-    /// The batches and their indexes, which change together.
-    pub(crate) const CONTENTS: [&str; 4] = [LOG, INDEX, TIME_INDEX, TXN_INDEX];
-    /// Everything that is deleted with a segment.
-    pub const ALL: [&str; 6] = [LOG, INDEX, TIME_INDEX, TXN_INDEX, SNAPSHOT, MANIFEST];
-}
-
-/// `<dir>/<base offset, 20 digits>.<extension>`.
-pub fn segment_path(dir: &Path, base_offset: Offset, extension: &str) -> PathBuf {
-    dir.join(format!("{base_offset:020}.{extension}"))
-}
-
-/// Base offset and extension of a segment's file name.
-pub fn parse_segment_name(name: &str) -> Option<(Offset, &str)> {
-    let (digits, extension) = name.split_once('.')?;
-    if digits.len() != 20 || !digits.bytes().all(|c| c.is_ascii_digit()) {
-        return None;
-    }
-    Some((digits.parse().ok()?, extension))
-}
 
 /// One segment. All positions are bytes in its `.log` file.
 ///
@@ -243,13 +200,13 @@ impl Segment {
     }
 
     /// Waits until no [`Preparation`] is running.
-    pub(super) async fn prepared(&self, log: &LogInner) -> Result<(), LogError> {
+    pub(super) async fn prepared(&self, directory: &DirectoryIo) -> Result<(), LogError> {
         loop {
             let changed = self.changed.notified();
             if !self.is_being_prepared() {
                 return Ok(());
             }
-            log.directory.check_works()?;
+            directory.check_works()?;
             changed.await;
         }
     }

@@ -83,6 +83,17 @@ impl SegmentState {
     }
 }
 
+/// What a segment has allocated ahead.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Allocation {
+    #[default]
+    None,
+    /// The segment's size at the last check for idleness.
+    Ahead { checked_size: u64 },
+    /// The file system has rejected it; the next segment tries again.
+    Rejected,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

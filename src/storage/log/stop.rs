@@ -1,32 +1,13 @@
 //! Closes a log, for a clean shutdown or for deletion.
 
-use std::path::PathBuf;
 use std::rc::Rc;
 
-use ringlog_base::types::{FILE_NAME_SIZE_MAX, TopicPartition};
-
 use super::log::LogInner;
-use super::recovery::checkpoint;
-use super::removal::Target;
-use super::segment::{Segment, extension, segment_path};
 use super::write::roll;
-use super::{Landmark, LogDirectory, LogError};
+use super::{Landmark, LogError};
+use crate::log::{LEADER_EPOCH_CHECKPOINT, Log, checkpoint, extension, segment_path};
 
-/// The suffix of a directory that is marked as deleted.
-pub const DELETED_SUFFIX: &str = "-delete";
-
-/// Returns whether a deletion, and not an operator, has given a directory its name.
-pub fn is_deleted_name(name: &str) -> bool {
-    let parts = name
-        .strip_suffix(DELETED_SUFFIX)
-        .and_then(|it| it.rsplit_once('.'));
-    parts.is_some_and(|(_, id)| id.len() == 32 && id.bytes().all(|it| it.is_ascii_hexdigit()))
-}
-
-/// Name of Kafka's leader epoch checkpoint.
-pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
-
-/// See [`Log::stop`](super::Log::stop).
+/// See [`Log::stop`].
 pub(super) async fn stop(log: &Rc<LogInner>) -> Result<(), LogError> {
     log.check_open()?;
     log.is_closed.set(true);
@@ -103,7 +84,7 @@ async fn close(log: &Rc<LogInner>) {
     log.directory.forget(log);
 }
 
-/// See [`Log::delete`](super::Log::delete).
+/// See [`Log::delete`].
 pub(super) async fn delete(log: &Rc<LogInner>) -> Result<(), LogError> {
     log.check_readable()?;
     log.is_closed.set(true);
@@ -119,7 +100,10 @@ pub(super) async fn delete(log: &Rc<LogInner>) -> Result<(), LogError> {
     }
     close(log).await;
     let segments = log.core.borrow().segments.values().cloned().collect();
-    put_aside(&log.directory, &log.partition, segments).await
+    log.directory
+        .partitions()
+        .put_aside(&log.partition, segments)
+        .await
 }
 
 /// Closes a log whose contents no longer matter.
@@ -138,52 +122,18 @@ async fn end_work(log: &Rc<LogInner>) -> Result<(), LogError> {
     end_rolls(log).await
 }
 
-/// Renames a partition's directory out of use, and removes it once `segments` have no readers.
-async fn put_aside(
-    directory: &LogDirectory,
-    partition: &TopicPartition,
-    segments: Vec<Rc<Segment>>,
-) -> Result<(), LogError> {
-    directory.forget_stopped(partition);
-    let name = partition.to_string();
-    let path = directory.path().join(&name);
-    let aside = directory.path_aside(&name, DELETED_SUFFIX);
-    let disk = directory.disk();
-    let failed = |error| LogError::io(&path, error);
-    let renamed = directory.space_wait().retry(|| disk.rename(&path, &aside));
-    match renamed.await {
-        Err(error) if error.kind() == std::io::ErrorKind::CrossesDevices => {
-            directory.removals().forget_below(&path);
-            return super::lower_layer::remove_in_place(disk, &path).await;
-        }
-        renamed => renamed.map_err(failed)?,
-    }
-    let synced = disk.sync_dir(directory.path()).await;
-    synced.map_err(|error| LogError::flush(directory.path(), error))?;
-    directory.removals().forget_below(&path);
-    let target = Target::Directory {
-        path: aside,
-        is_moved_durably: true,
-    };
-    directory.remove_later(directory.delete_delay(), target, segments);
-    Ok(())
-}
-
-impl LogDirectory {
-    /// Returns an unused path for the partition directory `name` when it is taken out of use. It is
-    /// unique even if long names are shortened to fit the suffix and differ only in the removed
-    /// part.
-    pub fn path_aside(&self, name: &str, suffix: &str) -> PathBuf {
-        let reactor = self.reactor();
-        let id = (u128::from(reactor.random()) << 64) | u128::from(reactor.random());
-        let added = format!(".{id:032x}{suffix}");
-        let kept = name.floor_char_boundary(FILE_NAME_SIZE_MAX - added.len());
-        self.path().join(format!("{}{added}", &name[..kept]))
+impl Log {
+    /// Stops and closes the log. It writes and flushes all batches, truncates the active segment to
+    /// its data, and writes the indexes, the snapshot and the checkpoint.
+    pub async fn stop(&self) -> Result<(), LogError> {
+        let stopped = stop(&self.inner).await;
+        stopped.inspect_err(|error| self.inner.directory.fail_if_flush(error))
     }
 
-    /// As [`Log::delete`](super::Log::delete), for a log that could not be opened.
-    pub async fn delete_unopened(&self, partition: &TopicPartition) -> Result<(), LogError> {
-        let deleted = put_aside(self, partition, Vec::new()).await;
-        deleted.inspect_err(|error| self.fail_if_flush(error))
+    /// Stops and deletes the log. On return its directory is renamed to
+    /// `<topic>-<n>.<uuid>-delete`, and it is removed later.
+    pub async fn delete(&self) -> Result<(), LogError> {
+        let deleted = delete(&self.inner).await;
+        deleted.inspect_err(|error| self.inner.directory.fail_if_flush(error))
     }
 }

@@ -640,8 +640,8 @@ async fn open(reactor: &Reactor, shared: &Rc<Shared>) -> Result<(LogDirectory, L
     let directory = LogDirectory::open_shared(reactor, options, budget, journals.clone()).await?;
     if shared.journal().is_some() {
         format(reactor).await.map_err(io_error)?;
-        directory.load_journals().await?;
-        directory.allow_journals().await;
+        directory.journaling().old().load().await?;
+        directory.journaling().allow().await;
     }
     let told = Rc::clone(shared);
     let opened = Log::open(
@@ -666,7 +666,7 @@ async fn open(reactor: &Reactor, shared: &Rc<Shared>) -> Result<(LogDirectory, L
     }
     if let Some(options) = shared.journal() {
         journals.logs_opened();
-        directory.start_journal(options).await;
+        directory.journaling().start(options).await;
     }
     shared.has_opened.set(true);
     Ok((directory, log))

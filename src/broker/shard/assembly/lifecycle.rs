@@ -143,7 +143,7 @@ impl Shard {
         }
         acl_notices::log(core.config(), core.published_image().acls());
         for (index, directory) in core.opened_directories() {
-            directory.start_space_monitor().await;
+            directory.space().start_monitor().await;
             let writing = high_watermark_file::run(Rc::clone(core), index);
             core.reactor().spawn(writing).detach();
             let writing = write_checkpoints(Rc::clone(core), index);
@@ -196,9 +196,9 @@ impl Shard {
                 logging::warn!(%path, "the log directory has failed and was not shut down cleanly");
                 continue;
             }
-            directory.close_journals().await.map_err(storage)?;
+            directory.journaling().close().await.map_err(storage)?;
             let entries = entries.remove(&index).unwrap_or_default();
-            let written = directory.write_checkpoints(&entries).await;
+            let written = directory.offset_files().write_checkpoints(&entries).await;
             written.map_err(storage)?;
             high_watermark_file::write(core, index, || true).await;
             verification::save_at_shutdown(core, index).await?;
@@ -364,12 +364,12 @@ async fn write_checkpoints(core: Rc<Core>, index: usize) {
 
 /// Takes a directory offline whose journal has lost a file, once the segments have its records.
 async fn watch_journals(core: Rc<Core>, index: usize, directory: LogDirectory) {
-    let Some(error) = directory.watch_journals().await else {
+    let Some(error) = directory.journaling().watch().await else {
         return;
     };
     let abandon = async move |core: Rc<Core>| {
         if let Some(directory) = core.directory_at(index)
-            && let Err(error) = directory.abandon_journal().await
+            && let Err(error) = directory.journaling().abandon().await
         {
             directory.fail(&error);
         }

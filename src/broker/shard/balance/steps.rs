@@ -279,7 +279,7 @@ fn has_long_work(core: &Core, replica: &Replica) -> bool {
 /// Covers all directories, because a deleted replica of the partition may have been in another.
 fn try_leave_journals(core: &Core, of: Move) -> bool {
     let mut directories = core.online_directories().into_iter();
-    directories.all(|(_, it)| it.try_release_frames(of.partition))
+    directories.all(|(_, it)| it.journaling().try_release_frames(of.partition))
 }
 
 fn check_prepared(core: &Core, of: Move) -> Result<(), Obstacle> {

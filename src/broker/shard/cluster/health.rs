@@ -185,7 +185,7 @@ fn report(core: &Core, health: &Health) -> BrokerHealth {
     let first_disk = directories.first().map(|(id, _)| Part::Disk(*id));
     let impaired = directories
         .iter()
-        .filter(|(id, it)| it.is_at_reserve() || is_stalled(Part::Disk(*id)));
+        .filter(|(id, it)| it.space().is_at_reserve() || is_stalled(Part::Disk(*id)));
     let mut failed = core
         .image()
         .broker_directories(core.config().node_id)

@@ -78,7 +78,7 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
             && let Ok(for_root) = core.reactor().disk().reserved_size(directory.path()).await
         {
             let usable = space.total_bytes.saturating_sub(for_root);
-            let (device, reserve) = (space.directory.0, directory.space_budget().reserve());
+            let (device, reserve) = (space.directory.0, directory.space().budget().reserve());
             let disk = disks.entry(device).or_insert(DiskLoad {
                 directories: Vec::new(),
                 used_bytes: usable.saturating_sub(space.free_bytes),

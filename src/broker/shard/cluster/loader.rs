@@ -149,7 +149,7 @@ impl Application for Loader {
     fn make_space(self: Rc<Self>) -> Pin<Box<dyn Future<Output = ()>>> {
         Box::pin(async move {
             if let Some(core) = self.core.upgrade() {
-                core.metadata_directory().make_space().await;
+                core.metadata_directory().space().make_space().await;
             }
         })
     }

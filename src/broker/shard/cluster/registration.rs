@@ -140,14 +140,21 @@ async fn release_reassigned(
         state.is_some_and(|it| !it.replicas.contains(&node_id))
     };
     // The newest records of a replica that is kept may be only in a journal.
-    let present = directory.find_journaled(is_reassigned).await?;
+    let present = directory
+        .journaling()
+        .old()
+        .find_journaled(is_reassigned)
+        .await?;
     directory
+        .journaling()
+        .old()
         .release_batches_where(|of| is_reassigned(of) && !present.contains(of))
         .await;
     directory
-        .keep_quarantines_where(|of| is_reassigned(of) && !image.has_records_of(*of, None))
+        .quarantines()
+        .keep_where(|of| is_reassigned(of) && !image.has_records_of(*of, None))
         .await?;
-    directory.release_quarantines_where(is_reassigned).await
+    directory.quarantines().release_where(is_reassigned).await
 }
 
 /// Deletes a replica of another broker's partition, unless it may have the only copy of records.
@@ -158,13 +165,15 @@ async fn remove_unassigned(
     name: &TopicPartition,
 ) -> Result<(), LogError> {
     let path = directory.path().join(name.to_string());
-    let own_epoch = directory.peek_latest_epoch(&path).await;
-    if image.has_records_of(of, own_epoch) && directory.save_unserved(name).await.is_ok() {
+    let own_epoch = directory.partitions().peek_latest_epoch(&path).await;
+    if image.has_records_of(of, own_epoch)
+        && directory.partitions().save_unserved(name).await.is_ok()
+    {
         logging::info!(partition = %name,
             "deleting a replica that was reassigned to another broker");
-        return directory.delete_unopened(name).await;
+        return directory.partitions().delete_unopened(name).await;
     }
-    directory.keep_unassigned(name).await
+    directory.partitions().keep_unassigned(name).await
 }
 
 fn registration(

@@ -109,7 +109,9 @@ impl Shard {
 impl Core {
     /// Connects the directory with this index in `log.dirs` to the node's pools.
     pub(super) fn share_budgets(self: &Rc<Core>, index: usize, directory: &LogDirectory) {
-        directory.share_rings(self.budgets.rings.lease(1));
+        directory
+            .journaling()
+            .share_rings(self.budgets.rings.lease(1));
         if let Some(positions) = &self.budgets.positions {
             directory.share_positions(positions);
         }

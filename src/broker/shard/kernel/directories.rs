@@ -398,9 +398,11 @@ impl Core {
         let opened = LogDirectory::open_shared(&self.reactor, options, space, journals);
         let directory = opened.await?;
         self.share_budgets(index, &directory);
-        directory.configure_flushes(&budgets);
+        directory.flusher().configure(&budgets);
         let step_size_max = (self.config.settings).number("log.segment.delete.step.max.bytes");
-        directory.limit_removal_steps(step_size_max.unsigned_abs());
+        directory
+            .removals()
+            .limit_steps(step_size_max.unsigned_abs());
         if let Some(budget) = &plan.background {
             directory.disk().share_background(budget);
         }
@@ -519,7 +521,7 @@ impl Core {
     pub(in crate::shard) fn partitions_that_fit(&self, spaces: &[DirectorySpace]) -> u64 {
         let fitting = spaces.iter().filter_map(|space| {
             let directory = self.opened_directory(space.directory_id)?;
-            let reserve = directory.space_budget().reserve();
+            let reserve = directory.space().budget().reserve();
             Some(space.free_bytes.saturating_sub(reserve) / EMPTY_PARTITION_SIZE)
         });
         let unopened_count = self.directories.borrow().unopened_count();

@@ -92,8 +92,8 @@ impl Core {
     fn set_write_gauges(&self) {
         let mut window_size = 0;
         for (_, directory) in self.opened_directories() {
-            directory.report_traffic();
-            window_size += directory.write_window_size();
+            directory.scheduling().report_traffic();
+            window_size += directory.scheduling().window_size();
         }
         self.metrics
             .set_gauge(ShardGauge::WriteWindowBytes, gauge(window_size));

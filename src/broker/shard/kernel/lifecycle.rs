@@ -212,7 +212,7 @@ impl Core {
         let Some(directory) = directory.filter(|directory| !directory.has_failed()) else {
             return true;
         };
-        match directory.write_checkpoints(&entries).await {
+        match directory.offset_files().write_checkpoints(&entries).await {
             // The directory is gone, but writes to its open files would keep succeeding.
             Err(error) if error.is_not_found() => directory.fail(&error),
             Err(error) => logging::error!(%error, "failed to write the checkpoint files"),

@@ -11,7 +11,10 @@ fn devices(core: &Core) -> Vec<Device> {
     let mut devices = Vec::new();
     for (_, directory) in core.opened_directories() {
         let own = (directory.path(), directory.disk(), directory.facts());
-        for (path, disk, facts) in [own].into_iter().chain(directory.journal_disk()) {
+        for (path, disk, facts) in [own]
+            .into_iter()
+            .chain(directory.journaling().separate_disk())
+        {
             devices.extend(facts.disks.iter().map(|&number| Device {
                 number,
                 directory: path.display().to_string(),

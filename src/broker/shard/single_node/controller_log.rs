@@ -455,7 +455,7 @@ impl ControllerDriver {
 
     /// Makes older releases reject the directory, which they could not replay. Logs a failure.
     pub(in crate::shard) async fn raise_format_version(&self) -> Result<(), LogError> {
-        let raised = self.core.metadata_directory().raise_format_version().await;
+        let raised = self.core.metadata_directory().format().raise().await;
         raised.inspect_err(|error| {
             logging::error!(%error, "cannot raise the format version for new metadata records");
         })

@@ -89,7 +89,7 @@ async fn select_absent(
 ) -> BTreeSet<TopicIdPartition> {
     let (mut absent, mut checkpoints) = (BTreeSet::new(), BTreeMap::new());
     for (_, directory) in core.online_directories() {
-        checkpoints.extend(directory.read_checkpoints().await);
+        checkpoints.extend(directory.offset_files().read_checkpoints().await);
     }
     let created = core.created_replicas();
     for &of in missing.iter().filter(|it| !created.was_unused(**it)) {

@@ -30,14 +30,19 @@ impl MovedSource {
         if let Some(id) = found_in {
             // A killed process may not have synced the copy's new name.
             if let Some(target) = core.log_directory(id)
-                && target.sync_names().await.is_ok()
+                && target.partitions().sync_names().await.is_ok()
             {
                 self.remove_for(&target, known).await?;
             }
             return Ok(None);
         }
         if known.deleted.contains(&topic_id) {
-            return self.directory.discard(&self.name).await.map(|()| None);
+            return self
+                .directory
+                .partitions()
+                .discard(&self.name)
+                .await
+                .map(|()| None);
         }
         let topic = known.image.topic(topic_id);
         let Some(topic) = topic.filter(|_| !core.misses_directories()) else {
@@ -47,7 +52,10 @@ impl MovedSource {
             return Ok(None);
         };
         let name = TopicPartition::new(Arc::clone(&topic.name), self.partition.partition);
-        self.directory.restore_moved(&self.name, &name).await?;
+        self.directory
+            .partitions()
+            .restore_moved(&self.name, &name)
+            .await?;
         logging::info!(partition = %name, "undid an interrupted move between log directories");
         Ok(Some(name))
     }
@@ -60,6 +68,7 @@ impl MovedSource {
     ) -> Result<(), LogError> {
         let end = async |directory: &LogDirectory, name: &str| {
             let checkpoint = directory
+                .partitions()
                 .peek_checkpoint(&directory.path().join(name))
                 .await;
             checkpoint.map(|(state, _)| state.log_end_offset)
@@ -70,9 +79,9 @@ impl MovedSource {
             .expect("the partition was found");
         let name = TopicPartition::new(Arc::clone(&topic.name), self.partition.partition);
         if end(target, &name.to_string()).await >= end(&self.directory, &self.name).await {
-            return self.directory.discard(&self.name).await;
+            return self.directory.partitions().discard(&self.name).await;
         }
-        let path = self.directory.mark_stray(&self.name).await?;
+        let path = self.directory.partitions().mark_stray(&self.name).await?;
         logging::warn!(partition = %name, path = %path.display(),
             "keeping the source of an interrupted move, because it has more records than the \
              partition; to use it, stop the broker and swap the two directories");

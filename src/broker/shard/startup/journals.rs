@@ -25,7 +25,7 @@ pub(in crate::shard) async fn load_on_all_shards(
     plans: Arc<[DirectoryPlan]>,
 ) -> Result<(), ShardError> {
     for (_, directory) in core.online_directories() {
-        match directory.locate_journals().await {
+        match directory.journaling().folder().locate().await {
             Err(error) if !core.can_do_without(&directory) => return Err(storage(error)),
             // An error has taken the directory offline.
             Ok(()) | Err(_) => {}
@@ -37,7 +37,7 @@ pub(in crate::shard) async fn load_on_all_shards(
 async fn open_and_load(core: &Rc<Core>, plans: &[DirectoryPlan]) -> Result<(), ShardError> {
     core.open_directories(plans).await?;
     for (_, directory) in core.online_directories() {
-        match directory.load_journals().await {
+        match directory.journaling().old().load().await {
             Err(error) if !core.can_do_without(&directory) => return Err(storage(error)),
             // An error has taken the directory offline.
             Ok(()) | Err(_) => {}
@@ -50,7 +50,7 @@ async fn open_and_load(core: &Rc<Core>, plans: &[DirectoryPlan]) -> Result<(), S
 pub(super) async fn allow(core: &Core) -> Result<(), ShardError> {
     if options(core).ring_size > 0 {
         for (_, directory) in core.online_directories() {
-            directory.allow_journals().await;
+            directory.journaling().allow().await;
         }
     }
     check_metadata_directory(core)
@@ -66,9 +66,9 @@ async fn start(core: Rc<Core>) -> Result<(), ShardError> {
     for (_, directory) in core.online_directories() {
         // A few shards all get partitions soon, and their first topic should not wait.
         if core.reactor().shard_count() <= FULL_BUDGET_SHARDS_MAX {
-            directory.start_journal(options(&core)).await;
+            directory.journaling().start(options(&core)).await;
         } else {
-            directory.defer_journal(options(&core)).await;
+            directory.journaling().defer(options(&core)).await;
         }
     }
     check_metadata_directory(&core)

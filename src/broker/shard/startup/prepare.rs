@@ -560,7 +560,9 @@ pub(in crate::shard) fn report_disks(
     let mut lines = Vec::new();
     for (index, directory) in directories.iter().enumerate() {
         let opened = opened.iter().find(|(other, _)| *other == index);
-        let caveats = opened.map(|(_, it)| it.caveats()).unwrap_or_default();
+        let caveats = opened
+            .map(|(_, it)| it.flusher().caveats())
+            .unwrap_or_default();
         for caveat in caveats {
             logging::warn!(directory = %directory.path.display(), "{caveat}");
         }

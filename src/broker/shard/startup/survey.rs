@@ -158,7 +158,7 @@ async fn delete_replica(
 ) -> Result<(), Trouble> {
     let partition = TopicPartition::new(topic, index);
     logging::info!(%partition, "deleting a replica of a deleted topic");
-    let deleted = directory.delete_unopened(&partition).await;
+    let deleted = directory.partitions().delete_unopened(&partition).await;
     deleted.map_err(Trouble::Disk)
 }
 
@@ -258,7 +258,7 @@ async fn settle_future(
         .await
         .unwrap_or_default();
     let (image, node_id) = (known.image, core.config().node_id);
-    let epoch = directory.peek_latest_epoch(&path).await;
+    let epoch = directory.partitions().peek_latest_epoch(&path).await;
     let is_elsewhere = |of| is_complete_elsewhere(image, of, epoch, node_id);
     let is_unassigned = |of| {
         let state = image.partition(of);
@@ -266,7 +266,11 @@ async fn settle_future(
     };
     let is_obsolete = match partition.map(|of| (of, survey.found.get(&of))) {
         Some((of, Some((_, source)))) => {
-            is_elsewhere(of) || matches!(directory.is_redundant(&path, source).await, Ok(true))
+            is_elsewhere(of)
+                || matches!(
+                    directory.partitions().is_redundant(&path, source).await,
+                    Ok(true)
+                )
         }
         Some((of, None)) => {
             known.deleted.contains(&of.topic_id) || (is_unassigned(of) && is_elsewhere(of))
@@ -275,12 +279,12 @@ async fn settle_future(
     };
     if is_obsolete || matches!(has_records(core, &path).await, Ok(false)) {
         // The rename spares later scans the comparison. A full disk may reject it.
-        if directory.discard(name).await.is_err() {
-            directory.remove_leftover(path);
+        if directory.partitions().discard(name).await.is_err() {
+            directory.removals().remove_leftover(path);
         }
         return;
     }
-    match directory.mark_stray(name).await {
+    match directory.partitions().mark_stray(name).await {
         Ok(path) => logging::warn!(path = %path.display(),
             "keeping the copy of an interrupted move, because its source is missing, older or \
              corrupt; compare the two with `ringlog log verify`"),
@@ -301,8 +305,9 @@ async fn survey_directory(
     let fail = |error: std::io::Error| failed(path, error);
     let (disk, mut renamed) = (directory.disk(), false);
     let is_deleted = |it: &TopicIdPartition| known.deleted.contains(&it.topic_id);
-    directory.release_batches_where(is_deleted).await;
-    let released = directory.release_quarantines_where(is_deleted).await;
+    let old_journals = directory.journaling().old();
+    old_journals.release_batches_where(is_deleted).await;
+    let released = directory.quarantines().release_where(is_deleted).await;
     released.map_err(Trouble::Disk)?;
     for entry in disk.list_dir(path).await.map_err(fail)? {
         let below = path.join(&entry.name);
@@ -385,7 +390,9 @@ async fn add_found(
         // The outdated copy's directory has failed.
         return Ok(());
     };
-    let aside = directory.path_aside(&name.to_string_lossy(), STRAY_SUFFIX);
+    let aside = directory
+        .partitions()
+        .path_aside(&name.to_string_lossy(), STRAY_SUFFIX);
     logging::warn!(kept = %kept.1.display(), aside = %aside.display(),
         "marking an outdated second copy of a replica as stray; delete it to free its space");
     let renamed = core.reactor().disk().rename(&place.1, &aside).await;
@@ -435,7 +442,9 @@ fn is_unused(
 ) -> bool {
     if is_deleted_name(name) {
         core.landmarks().reached(Landmark::DeletionFinishedAtStart);
-        directory.remove_leftover(directory.path().join(name));
+        directory
+            .removals()
+            .remove_leftover(directory.path().join(name));
     } else if is_future_name(name) {
         logging::warn!(
             directory = name,
@@ -464,7 +473,7 @@ async fn put_aside(
     topic_id: TopicId,
     known: &KnownTopics<'_>,
 ) -> Result<bool, Trouble> {
-    let aside = directory.path_aside(name, STRAY_SUFFIX);
+    let aside = directory.partitions().path_aside(name, STRAY_SUFFIX);
     match known.image.topic(topic_id) {
         Some(topic) => logging::warn!(
             directory = %name, aside = %aside.display(), topic = %topic.name,

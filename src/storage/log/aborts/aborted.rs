@@ -4,16 +4,14 @@
 //! that list, and the `.txnindex` file only saves reading the segment: one that does not match is
 //! rebuilt. Checkpoints write the files, so no commit waits for them.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::ops::Range;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{AbortSummary, AbortedTransaction};
-use ringlog_runtime::io::Semaphore;
 
 use super::aborted_files;
+use crate::log::abort_index::{AbortIndex, Entries};
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::{Log, LogError};
@@ -21,138 +19,10 @@ use crate::log::{Log, LogError};
 /// A segment rolls at this many aborted transactions, which take 2 MiB of memory.
 pub(in crate::log) const ABORTED_PER_SEGMENT_MAX: usize = 1 << 16;
 
-/// Entries of sealed segments that a shard caches for each log directory: 16 MiB.
-const CACHED_COUNT_MAX: usize = 1 << 19;
-
-/// Ordered by the offset of the marker.
-pub(in crate::log) type Entries = Rc<Vec<AbortedTransaction>>;
-
-/// The aborted transactions of one segment.
-pub(in crate::log) struct AbortIndex {
-    pub(in crate::log) summary: AbortSummary,
-    /// Present while the segment may get more entries or its file is outdated, unless both are
-    /// empty.
-    held: Option<Entries>,
-    cached: Weak<Vec<AbortedTransaction>>,
-    is_file_outdated: bool,
-}
-
-impl AbortIndex {
-    /// Returns an index whose entries are loaded when they are needed.
-    pub(in crate::log) fn on_disk(summary: AbortSummary) -> AbortIndex {
-        AbortIndex {
-            summary,
-            held: None,
-            cached: Weak::new(),
-            is_file_outdated: false,
-        }
-    }
-
-    pub(in crate::log) fn in_memory(
-        base_offset: Offset,
-        entries: Vec<AbortedTransaction>,
-        is_file_outdated: bool,
-    ) -> AbortIndex {
-        AbortIndex {
-            summary: AbortSummary::of(base_offset, &entries),
-            held: (is_file_outdated || !entries.is_empty()).then(|| Rc::new(entries)),
-            cached: Weak::new(),
-            is_file_outdated,
-        }
-    }
-
-    pub(in crate::log) fn count(&self) -> usize {
-        self.summary.count as usize
-    }
-
-    pub(in crate::log) fn may_have_file(&self) -> bool {
-        self.summary.count > 0 || self.is_file_outdated
-    }
-
-    fn loaded(&self) -> Option<Entries> {
-        self.held.clone().or_else(|| self.cached.upgrade())
-    }
-
-    fn overlaps(&self, offsets: &Range<Offset>) -> bool {
-        self.summary.first_offset < offsets.end && self.summary.last_offset >= offsets.start
-    }
-}
-
-/// An [`AbortIndex`] between two shards.
-pub(in crate::log) struct DetachedAborts {
-    summary: AbortSummary,
-    held: Option<Vec<AbortedTransaction>>,
-    is_file_outdated: bool,
-}
-
-impl DetachedAborts {
-    pub(in crate::log) fn take(index: &mut AbortIndex) -> DetachedAborts {
-        DetachedAborts {
-            summary: index.summary,
-            held: index.held.take().map(Rc::unwrap_or_clone),
-            is_file_outdated: index.is_file_outdated,
-        }
-    }
-
-    pub(in crate::log) fn attach(self) -> AbortIndex {
-        AbortIndex {
-            summary: self.summary,
-            held: self.held.map(Rc::new),
-            cached: Weak::new(),
-            is_file_outdated: self.is_file_outdated,
-        }
-    }
-}
-
-/// The most recently loaded lists of a directory's sealed segments.
-#[derive(Default)]
-pub(in crate::log) struct AbortCache {
-    lists: RefCell<VecDeque<Entries>>,
-    count: Cell<usize>,
-}
-
-impl AbortCache {
-    fn keep(&self, index: &mut AbortIndex, entries: Entries) {
-        index.cached = Rc::downgrade(&entries);
-        let mut lists = self.lists.borrow_mut();
-        self.count.update(|count| count + entries.capacity() + 1);
-        lists.push_back(entries);
-        while self.count.get() > CACHED_COUNT_MAX
-            && lists.len() > 1
-            && let Some(oldest) = lists.pop_front()
-        {
-            self.count.update(|count| count - oldest.capacity() - 1);
-        }
-    }
-}
-
-/// An open log's transaction state, apart from its producer state.
-pub(in crate::log) struct TransactionState {
-    /// No abort marker is at or after this offset.
-    pub(in crate::log) aborted_end: Cell<Offset>,
-    /// Writes wait until the directory's format version is raised.
-    pub(in crate::log) awaits_format: Cell<bool>,
-    /// Readers that need the same list load it once.
-    loading: Semaphore,
-}
-
-impl Default for TransactionState {
-    fn default() -> TransactionState {
-        TransactionState {
-            aborted_end: Cell::new(0),
-            awaits_format: Cell::new(false),
-            loading: Semaphore::new(1),
-        }
-    }
-}
-
 /// Adds a transaction whose marker goes into the active segment.
 pub(in crate::log) fn append(log: &LogInner, entry: AbortedTransaction) {
     let core = log.core.borrow();
-    let mut index = core.active().aborted.borrow_mut();
-    index.summary.add(&entry);
-    index.is_file_outdated = true;
-    Rc::make_mut(index.held.get_or_insert_default()).push(entry);
+    core.active().aborted.borrow_mut().add(entry);
     let end = &log.transactions.aborted_end;
     end.update(|end| end.max(entry.last_offset + 1));
 }
@@ -172,7 +42,7 @@ impl Unsaved {
     pub(in crate::log) fn of(log: &LogInner) -> Unsaved {
         let core = log.core.borrow();
         let held = core.segments.values().filter_map(|segment| {
-            let count = segment.aborted.borrow().held.as_ref()?.len();
+            let count = segment.aborted.borrow().held_count()?;
             Some((Rc::clone(segment), count))
         });
         Unsaved(held.collect())
@@ -182,7 +52,7 @@ impl Unsaved {
     /// segments then move to the cache.
     pub(in crate::log) async fn save(self, log: &LogInner) -> Result<(), LogError> {
         for (segment, count) in self.0 {
-            if segment.aborted.borrow().is_file_outdated {
+            if segment.aborted.borrow().is_file_outdated() {
                 let _names = log.names.acquire(1).await;
                 if segment.is_dropped() {
                     continue;
@@ -190,17 +60,13 @@ impl Unsaved {
                 let entries = segment.aborted.borrow().loaded().unwrap_or_default();
                 let bytes = AbortedTransaction::encode_all(&entries[..count]);
                 drop(entries);
-                let place = (&log.directory, log.path.as_path());
+                let place = (log.directory.disk(), log.path.as_path());
                 let is_written = aborted_files::write(place, segment.base_offset, bytes).await?;
-                let mut index = segment.aborted.borrow_mut();
-                index.is_file_outdated = !is_written || index.count() > count;
+                segment.aborted.borrow_mut().saved(count, is_written);
             }
-            let mut index = segment.aborted.borrow_mut();
-            if segment.is_sealed()
-                && !index.is_file_outdated
-                && let Some(entries) = index.held.take()
-            {
-                log.directory.abort_cache().keep(&mut index, entries);
+            if segment.is_sealed() {
+                let mut index = segment.aborted.borrow_mut();
+                log.directory.abort_cache().take_if_saved(&mut index);
             }
         }
         Ok(())
@@ -229,7 +95,7 @@ pub(in crate::log) async fn load(
     if segment.is_dropped() {
         return Ok(None);
     }
-    let place = (&log.directory, log.path.as_path());
+    let place = (log.directory.disk(), log.path.as_path());
     let file = aborted_files::read(place, segment.base_offset).await?;
     drop(names);
     let verified = segment.aborted.borrow().summary.verify(&file);
@@ -250,7 +116,7 @@ async fn rebuild(log: &Rc<LogInner>, segment: &Rc<Segment>) -> Result<Option<Ent
         };
         let sizes = segments.iter().map(|it| (it.base_offset, it.size.get()));
         let sizes: Vec<_> = sizes.collect();
-        let place = (&log.directory, log.path.as_path());
+        let place = (log.directory.disk(), log.path.as_path());
         let (first, rebuilt) = aborted_files::rebuild(place, &sizes).await;
         // The files were opened by name. A swap holds this lock until its inputs are dropped.
         let _names = log.names.acquire(1).await;
@@ -262,7 +128,7 @@ async fn rebuild(log: &Rc<LogInner>, segment: &Rc<Segment>) -> Result<Option<Ent
         let index = AbortIndex::in_memory(segment.base_offset, entries, true);
         let entries = index.loaded();
         segment.aborted.replace(index);
-        log.directory.want_checkpoint(log);
+        log.directory.checkpoints().want(log);
         return Ok(entries);
     }
     Ok(None)

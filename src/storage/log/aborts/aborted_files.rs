@@ -6,19 +6,18 @@ use std::path::Path;
 
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{AbortedTransaction, LogState, ProducerState, SNAPSHOT_SIZE_MAX};
-use ringlog_runtime::io::OpenOptions;
+use ringlog_runtime::io::{Disk, OpenOptions};
 
 use crate::log::index::entries::SegmentIndex;
 use crate::log::replay::batches::SegmentScan;
-use crate::log::segment::{extension, segment_path};
 use crate::log::segment_files::remove_files;
-use crate::log::{LogDirectory, LogError};
+use crate::log::{LogError, extension, segment_path};
 
 /// A segment is smaller than 4 GiB, and an entry is less than a quarter of its transaction's size.
 pub(in crate::log) const FILE_SIZE_MAX: usize = 1 << 30;
 
-/// A log's directory and its path.
-pub(in crate::log) type Place<'a> = (&'a LogDirectory, &'a Path);
+/// A log's disk and its path.
+pub(in crate::log) type Place<'a> = (&'a Disk, &'a Path);
 
 /// Returns the contents of a segment's file, which are empty if there is none.
 pub(in crate::log) async fn read(
@@ -26,7 +25,7 @@ pub(in crate::log) async fn read(
     base_offset: Offset,
 ) -> Result<Vec<u8>, LogError> {
     let path = segment_path(place.1, base_offset, extension::TXN_INDEX);
-    match place.0.disk().read_file(&path, FILE_SIZE_MAX).await {
+    match place.0.read_file(&path, FILE_SIZE_MAX).await {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         read => read.map_err(|error| LogError::io(&path, error)),
     }
@@ -35,16 +34,16 @@ pub(in crate::log) async fn read(
 /// Replaces a segment's file, or removes it if `bytes` is empty. Returns `false` if the disk is
 /// full; the entries can always be rebuilt.
 pub(in crate::log) async fn write(
-    (directory, log_path): Place<'_>,
+    (disk, log_path): Place<'_>,
     base_offset: Offset,
     bytes: Vec<u8>,
 ) -> Result<bool, LogError> {
     let path = segment_path(log_path, base_offset, extension::TXN_INDEX);
     if bytes.is_empty() {
-        remove_files(directory.disk(), log_path, vec![path]).await?;
+        remove_files(disk, log_path, vec![path]).await?;
         return Ok(true);
     }
-    let written = directory.disk().write_file(&path, bytes).await;
+    let written = disk.write_file(&path, bytes).await;
     match written.map_err(|error| LogError::replacing(&path, error)) {
         Err(error @ LogError::Io { .. }) if error.is_out_of_space() => {
             logging::warn!(%error, "failed to write a transaction index; a checkpoint will retry");
@@ -84,11 +83,11 @@ pub(in crate::log) async fn rebuild(
 
 /// Returns the producers at the start of a segment, unless their snapshot is missing or corrupt.
 pub(in crate::log) async fn read_snapshot(
-    (directory, log_path): Place<'_>,
+    (disk, log_path): Place<'_>,
     base_offset: Offset,
 ) -> Result<Option<ProducerState>, LogError> {
     let path = segment_path(log_path, base_offset, extension::SNAPSHOT);
-    match directory.disk().read_file(&path, SNAPSHOT_SIZE_MAX).await {
+    match disk.read_file(&path, SNAPSHOT_SIZE_MAX).await {
         Ok(bytes) => Ok(ProducerState::decode_snapshot(&bytes).ok()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(LogError::io(&path, error)),
@@ -96,12 +95,12 @@ pub(in crate::log) async fn read_snapshot(
 }
 
 async fn replay(
-    (directory, log_path): Place<'_>,
+    (disk, log_path): Place<'_>,
     (base_offset, size): (Offset, u64),
     state: &mut LogState,
 ) -> Result<Vec<AbortedTransaction>, LogError> {
     let path = segment_path(log_path, base_offset, extension::LOG);
-    let opened = directory.disk().open(&path, OpenOptions::default()).await;
+    let opened = disk.open(&path, OpenOptions::default()).await;
     let scan = SegmentScan {
         file: &opened.map_err(|error| LogError::io(&path, error))?,
         path: &path,

@@ -2,4 +2,3 @@
 
 pub(super) mod aborted;
 pub(super) mod aborted_files;
-pub(super) mod aborted_recovery;

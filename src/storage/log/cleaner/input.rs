@@ -10,10 +10,10 @@ use ringlog_formats::log_state::BatchDigest;
 use ringlog_runtime::io::{File, IoClass};
 
 use super::job::Job;
-use crate::log::LogError;
 use crate::log::read::continuity::Continuity;
 use crate::log::read::reader;
-use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::segment::Segment;
+use crate::log::{LogError, extension, segment_path};
 
 /// The size of one read, unless a batch is larger. It is small, so as not to delay a flush.
 const READ_SIZE: usize = 256 << 10;

@@ -14,7 +14,6 @@
 //! | `input`, `filter`, `output` | reading segments, choosing records, writing the new segment |
 //! | `swap`, `swap_recovery` | replacing segments at run time, and after a crash |
 //! | `unchanged` | keeping a segment that loses nothing |
-//! | `state` | the cleaning state of an open log |
 //!
 //! # Non-obvious
 //! - Only sealed segments enter the key map, so a record is replaced only by a durable one.
@@ -32,7 +31,6 @@ mod output;
 mod pass;
 mod plan;
 mod resources;
-mod state;
 mod swap;
 mod swap_recovery;
 mod transactions;
@@ -41,6 +39,5 @@ mod unchanged;
 pub use job::CleanRequest;
 pub use pass::CleanReport;
 pub use resources::{BrokenCleaning, CleanerResources};
-pub(super) use state::CleanerState;
 pub(crate) use swap::{CLEANED, SWAP_MANIFEST};
 pub(super) use swap_recovery::{attach_manifests, finish_swaps, load_manifests};

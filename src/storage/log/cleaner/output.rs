@@ -15,10 +15,11 @@ use super::filter::{Retained, earliest};
 use super::job::Job;
 use super::resources::BrokenCleaning;
 use super::swap::CLEANED;
-use crate::log::LogError;
-use crate::log::aborts::aborted::{ABORTED_PER_SEGMENT_MAX, Entries};
+use crate::log::abort_index::Entries;
+use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log::index::entries::{NO_TIMESTAMP, SegmentIndex};
-use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::segment::Segment;
+use crate::log::{LogError, extension, segment_path};
 
 /// The size of one write. It is small, so as not to delay a flush.
 const WRITE_SIZE: usize = 256 << 10;
@@ -121,7 +122,7 @@ impl<'a> Output<'a> {
         // With little free space, each input is released as early as possible.
         let fits = size + next.size.get() <= config.segment_size_max
             && !self.index.is_full(config.index_size_max)
-            && !log.directory.is_low_on_space();
+            && !log.directory.space().is_low();
         (fits || size == 0)
             && last.end_offset.get() == next.base_offset
             && next.end_offset.get() - 1 - self.index.base_offset <= i64::from(i32::MAX)
@@ -177,7 +178,7 @@ impl<'a> Output<'a> {
     async fn write_pending(&mut self) -> Result<(), LogError> {
         let (directory, path) = (&self.job.log.directory, self.file.path());
         let size = self.pending.len().next_multiple_of(WRITE_UNIT);
-        if !directory.space().claim_for_cleaning(size as u64) {
+        if !directory.space().share().claim_for_cleaning(size as u64) {
             let text = "not enough free space above log.disk.reserve.bytes for the cleaned segment";
             return Err(LogError::io(path, Error::new(ErrorKind::StorageFull, text)));
         }
@@ -187,7 +188,7 @@ impl<'a> Output<'a> {
             .file
             .write_at(buffer.finish(), self.written_size, IoClass::Background);
         let written = write.await;
-        directory.space().settle(size as u64);
+        directory.space().share().settle(size as u64);
         written.map_err(|error| LogError::io(path, error))?;
         self.written_size += size as u64;
         self.pending.clear();

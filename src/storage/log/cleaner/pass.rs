@@ -19,9 +19,8 @@ use super::resources::{BrokenCleaning, Turn};
 use super::transactions::Transactions;
 use super::{swap, unchanged};
 use crate::log::aborts::{aborted, aborted_files};
-use crate::log::recovery::checkpoint;
 use crate::log::segment::Segment;
-use crate::log::{Log, LogError};
+use crate::log::{Log, LogError, checkpoint};
 
 /// The result of a pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -215,7 +214,7 @@ impl<'a> Pass<'a> {
             }
         }
         job.check()?;
-        log.directory.raise_format_version().await?;
+        log.directory.format().raise().await?;
         let mut report = CleanReport {
             clean_end: map_end,
             is_partial: has_keys && map_end < plan.dirty_end,
@@ -259,7 +258,7 @@ impl<'a> Pass<'a> {
         let (job, first) = (self.job, &segments[0]);
         job.check()?;
         let (log, base_offset) = (job.log, first.base_offset);
-        let snapshot = aborted_files::read_snapshot((&log.directory, &log.path), base_offset);
+        let snapshot = aborted_files::read_snapshot((log.directory.disk(), &log.path), base_offset);
         if let Some(producers) = snapshot.await? {
             self.filter().markers.add_snapshot(&producers);
         }

@@ -177,7 +177,7 @@ async fn roll_if_overdue(job: &Job<'_>, now: Timestamp) -> Result<(), LogError> 
     };
     let age_ms = age_ms(first_timestamp, active.modified_at.get(), now);
     let is_overdue = active.size.get() > 0 && age_ms > job.request.config.max_lag_ms;
-    if is_overdue && !log.directory.is_low_on_space() {
+    if is_overdue && !log.directory.space().is_low() {
         roll::roll(log, &active, now);
         stop::end_rolls(log).await?;
     }

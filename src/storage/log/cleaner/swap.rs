@@ -19,13 +19,13 @@ use ringlog_base::types::Offset;
 use super::input::check_in_use;
 use super::job::Job;
 use super::output::{self, Cleaned};
-use crate::log::aborts::aborted::AbortIndex;
+use crate::log::abort_index::AbortIndex;
 use crate::log::log::LogInner;
 use crate::log::read::history;
 use crate::log::removal::Target;
 use crate::log::retention::log_start;
-use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::{LogDirectory, LogError};
+use crate::log::segment::Segment;
+use crate::log::{LogDirectory, LogError, extension, segment_path};
 
 /// Added to the names of a cleaned segment's files until they are swapped in.
 pub(crate) const CLEANED: &str = "cleaned";
@@ -51,7 +51,7 @@ pub(super) async fn swap(job: &Job<'_>, cleaned: Cleaned) -> Result<(), LogError
     // because their size is given as 0.
     let files = Target::Files(retired.into_iter().map(|path| (path, 0)).collect());
     let delay = log.config.borrow().file_delete_delay;
-    log.directory.remove_later(delay, files, inputs);
+    log.directory.removals().remove_later(delay, files, inputs);
     Ok(())
 }
 
@@ -169,7 +169,7 @@ fn install(log: &Rc<LogInner>, cleaned: Cleaned, suffix: &str) -> Vec<Rc<Segment
         segment.aborted.replace(index);
     }
     segment.remember_max_timestamp(&cleaned.index);
-    (log.directory.index_cache()).adopt(&segment, &cleaned.index, 1);
+    (log.directory.index_cache()).adopt(&segment.index_facts, &cleaned.index, 1);
     let mut core = log.core.borrow_mut();
     for input in &inputs {
         core.segments.remove(&input.base_offset);
@@ -181,6 +181,6 @@ fn install(log: &Rc<LogInner>, cleaned: Cleaned, suffix: &str) -> Vec<Rc<Segment
     log.checkpoint.cleaned_to(end_offset);
     history::retire(log, &inputs, suffix);
     history::next_generation(log, base_offset..end_offset);
-    log.directory.want_checkpoint(log);
+    log.directory.checkpoints().want(log);
     inputs
 }

@@ -12,10 +12,10 @@ use ringlog_formats::log_state::{BatchDigest, FormatError, SegmentManifest};
 use ringlog_runtime::io::{DirEntry, IoClass, OpenOptions};
 
 use super::swap::{self, CLEANED, SWAP_MANIFEST};
-use crate::log::open::SMALL_FILE_SIZE_MAX;
-use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
+use crate::log::names::SMALL_FILE_SIZE_MAX;
+use crate::log::segment::Segment;
 use crate::log::segment_files::remove_files;
-use crate::log::{LogDirectory, LogError};
+use crate::log::{LogDirectory, LogError, extension, parse_segment_name, segment_path};
 
 const READ_SIZE: usize = 1 << 20;
 

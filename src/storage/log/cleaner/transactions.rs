@@ -13,8 +13,7 @@ use ringlog_base::types::{Offset, ProducerId};
 
 use super::job::Job;
 use crate::log::read::reader;
-use crate::log::segment::{extension, segment_path};
-use crate::log::{COLD_READ_SIZE_MIN, LogError, ReadRequest};
+use crate::log::{COLD_READ_SIZE_MIN, LogError, ReadRequest, extension, segment_path};
 
 /// Aborted transactions that one pass tracks. Later ones are left to the next pass.
 const ABORTED_COUNT_MAX: usize = 100_000;

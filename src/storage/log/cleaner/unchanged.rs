@@ -9,8 +9,8 @@ use ringlog_formats::log_state::SegmentManifest;
 use super::input::{Input, check_in_use};
 use super::job::Job;
 use super::{output, swap};
-use crate::log::LogError;
-use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::segment::Segment;
+use crate::log::{LogError, extension, segment_path};
 
 /// Returns whether a segment is worth examining before it is rewritten. A small one that can take
 /// its successor is merged even if it loses nothing.
@@ -58,6 +58,6 @@ pub(super) async fn keep(
     swap::sync(&log.directory, &log.path).await?;
     segment.manifest.set(Some(manifest));
     log.checkpoint.cleaned_to(manifest.end_offset);
-    log.directory.want_checkpoint(log);
+    log.directory.checkpoints().want(log);
     Ok(())
 }

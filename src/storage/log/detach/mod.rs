@@ -9,4 +9,3 @@ mod open_log;
 mod segments;
 
 pub use open_log::DetachedLog;
-pub(super) use segments::SegmentTable;

@@ -9,19 +9,18 @@ use ringlog_base::types::{Offset, TopicId, TopicPartition};
 use ringlog_formats::log_state::{LogState, ProducerReset};
 use ringlog_runtime::io::{DetachedFile, File, Semaphore};
 
-use super::SegmentTable;
-use super::segments::DetachedSegment;
+use super::segments::{DetachedSegment, SegmentTable};
 use crate::log::copied_cells::copied_cells;
 use crate::log::index::entries::SegmentIndex;
 use crate::log::log::{Core, LogInner};
-use crate::log::read::history::History;
-use crate::log::recovery::checkpoint::DetachedCheckpoint;
-use crate::log::recovery::truncated::TruncatedFiles;
 use crate::log::removal::DetachedRemovals;
-use crate::log::replica::replication::ReplicationState;
 use crate::log::schedule::{Safety, WriteState};
 use crate::log::segment::Segment;
-use crate::log::write::tail::Tail;
+use crate::log::state::checkpoint_file::detach::DetachedCheckpoint;
+use crate::log::state::history::History;
+use crate::log::state::replication::ReplicationState;
+use crate::log::state::tail::Tail;
+use crate::log::state::truncated::TruncatedFiles;
 use crate::log::{Log, LogConfig, LogDirectory, OnProgress, OpenLog};
 
 copied_cells! {
@@ -78,14 +77,14 @@ impl Log {
 
     pub fn cancel_leaving(&self) {
         if self.inner.is_leaving.take() {
-            self.inner.directory.want_checkpoint(&self.inner);
+            self.inner.directory.checkpoints().want(&self.inner);
         }
     }
 
     /// Returns whether compaction or a removal of files is running, which can take seconds.
     pub fn has_long_work(&self) -> bool {
         let log = &self.inner;
-        self.is_being_cleaned() || log.directory.removals().is_running_in(&log.path)
+        self.inner.cleaner.is_running() || log.directory.removals().is_running_in(&log.path)
     }
 
     /// Like [`Log::has_long_work`], but includes checkpoints and rolls.
@@ -111,7 +110,7 @@ impl Log {
                 .borrow()
                 .as_ref()
                 .is_some_and(File::is_idle)
-            && log.directory.try_release_frames(log.key())
+            && log.directory.journaling().try_release_frames(log.key())
     }
 
     /// Takes the log from this shard. [`Log::can_detach`] must hold.
@@ -163,7 +162,7 @@ impl Log {
             core: DetachedCore::take(&mut core.borrow_mut(), &mut segments),
             writes: log.schedule(|it| std::mem::replace(it, WriteState::new(0, Safety::Kill))),
             checkpoint: checkpoint.detach(),
-            removals: DetachedRemovals::take(log, &mut segments),
+            removals: DetachedRemovals::take(log.directory.removals(), path, |it| segments.add(it)),
             cleaner_wanted_end: cleaner.wanted_end.get(),
             history: history.take(),
             segments: segments.detach(),
@@ -194,11 +193,11 @@ impl DetachedLog {
         log.generation.set(self.generation);
         log.transactions.aborted_end.set(self.aborted_end);
         log.truncated.replace(self.truncated);
-        self.removals.attach(&log, &segments);
+        self.removals.attach(directory.removals(), &segments);
         log.cleaner.wanted_end.set(self.cleaner_wanted_end);
         log.history.replace(self.history);
         directory.insert(&log);
-        directory.want_checkpoint(&log);
+        directory.checkpoints().want(&log);
         // That checkpoint also gets the new link, so the logs of a group share one flush for it.
         let was_linked = log.checkpoint.link.durable.get().needed().is_some();
         if let Some(journal) = directory.journal().filter(|_| was_linked) {
@@ -209,14 +208,6 @@ impl DetachedLog {
             log.flush();
         }
         log
-    }
-}
-
-impl LogDirectory {
-    /// Forgets what this shard found of a partition at startup, which its owner may have changed.
-    pub fn forget_outdated(&self, log: &Log) {
-        self.forget_stopped(log.partition());
-        self.quarantines().borrow_mut().remove(&log.inner.key());
     }
 }
 

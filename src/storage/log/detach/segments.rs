@@ -8,12 +8,11 @@ use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::SegmentManifest;
 use ringlog_runtime::io::{CachedFile, DetachedCachedFile, Notify};
 
-use crate::log::aborts::aborted::{AbortIndex, DetachedAborts};
+use crate::log::LogDirectory;
+use crate::log::abort_index::{AbortIndex, DetachedAborts};
 use crate::log::copied_cells::copied_cells;
 use crate::log::segment::Segment;
-use crate::log::segment_state::SegmentState;
-use crate::log::write::allocate_ahead::Allocation;
-use crate::log::{LogDirectory, zero_copy};
+use crate::log::segment_state::{Allocation, SegmentState};
 
 copied_cells! {
     SegmentCells of Segment {
@@ -58,7 +57,7 @@ impl DetachedSegment {
             base_offset: segment.base_offset,
             cells: SegmentCells::of(segment),
             aborted: DetachedAborts::take(&mut segment.aborted.borrow_mut()),
-            cached: zero_copy::take_if_being_sent(segment).map(CachedFile::detach),
+            cached: segment.take_if_being_sent().map(CachedFile::detach),
         }
     }
 
@@ -69,9 +68,15 @@ impl DetachedSegment {
             ..self.cells.restore()
         });
         let ahead_size = segment.ahead_size.take();
-        directory.add_ahead(&segment, ahead_size.min(directory.free_ahead_size()));
+        directory.ahead_budget().add(
+            &segment,
+            ahead_size.min(directory.ahead_budget().free_size()),
+        );
         if let Some(file) = self.cached {
-            zero_copy::adopt(directory, &segment, file.attach(directory.disk()));
+            let file = file.attach(directory.disk());
+            directory
+                .cached_files()
+                .adopt(&segment, file, directory.reactor().now());
         }
         segment
     }
@@ -79,13 +84,13 @@ impl DetachedSegment {
 
 /// Replaces references to segments by indexes.
 #[derive(Default)]
-pub(in crate::log) struct SegmentTable {
+pub(super) struct SegmentTable {
     segments: Vec<Rc<Segment>>,
     indexes: BTreeMap<*const Segment, usize>,
 }
 
 impl SegmentTable {
-    pub(in crate::log) fn add(&mut self, segment: &Rc<Segment>) -> usize {
+    pub(super) fn add(&mut self, segment: &Rc<Segment>) -> usize {
         *self.indexes.entry(Rc::as_ptr(segment)).or_insert_with(|| {
             self.segments.push(Rc::clone(segment));
             self.segments.len() - 1

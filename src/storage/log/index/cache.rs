@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use super::entries::{BLOCK_LENGTH, Entry, SegmentIndex};
-use crate::log::segment::Segment;
 
 /// The memory of all blocks. It has the offset indexes of at least 4 GiB of records.
 const SIZE_MAX: usize = 8 << 20;
@@ -71,12 +70,12 @@ impl IndexCache {
     }
 
     /// Returns the facts about a segment's files, with an ID.
-    pub(in crate::log) fn facts_of(&self, segment: &Segment) -> FileFacts {
-        let mut facts = segment.index_facts.get();
+    pub(in crate::log) fn facts_of(&self, known: &Cell<FileFacts>) -> FileFacts {
+        let mut facts = known.get();
         if facts.id == 0 {
             self.last_id.update(|it| it + 1);
             facts.id = self.last_id.get();
-            segment.index_facts.set(facts);
+            known.set(facts);
         }
         facts
     }
@@ -119,15 +118,15 @@ impl IndexCache {
     /// last `block_count_max` blocks of each.
     pub(in crate::log) fn adopt(
         &self,
-        segment: &Segment,
+        known: &Cell<FileFacts>,
         index: &SegmentIndex,
         block_count_max: usize,
     ) {
-        segment.index_facts.set(FileFacts {
+        known.set(FileFacts {
             counts: index.counts().map(|it| Some(it as u32)),
             ..FileFacts::default()
         });
-        let id = self.facts_of(segment).id;
+        let id = self.facts_of(known).id;
         self.insert_last(id, index, &index.offsets, block_count_max);
         self.insert_last(id, index, &index.times, block_count_max);
     }

@@ -5,7 +5,7 @@ use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
 
-use crate::log::segment::extension;
+use crate::log::extension;
 
 /// `timestamp` when there is none.
 pub(in crate::log) const NO_TIMESTAMP: Timestamp = -1;

@@ -8,9 +8,9 @@ use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
 use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT, is_out_of_space};
 
 use super::entries::{BLOCK_LENGTH, Entry, SegmentIndex, decode_entries};
-use crate::log::segment::{extension, segment_path};
 use crate::log::segment_files::remove_files;
-use crate::log::{LogDirectory, LogError};
+use crate::log::space::space_monitor::DirectorySpace;
+use crate::log::{LogError, extension, segment_path};
 
 /// The largest index file that is read.
 pub(in crate::log) const FILE_SIZE_MAX: usize = 256 << 20;
@@ -116,12 +116,12 @@ impl IndexFiles {
     /// Completes the files, and waits briefly for free space if the disk is full.
     pub(in crate::log) async fn write_with_retries(
         &self,
-        directory: &LogDirectory,
+        space: &DirectorySpace,
         log: &Path,
     ) -> Result<(), LogError> {
-        let mut wait = directory.space_wait();
+        let mut wait = space.wait();
         loop {
-            match self.write(directory.disk(), log).await {
+            match self.write(space.directory().disk(), log).await {
                 Err(error) if wait.should_repeat(&error).await => {}
                 outcome => return outcome,
             }
@@ -132,16 +132,21 @@ impl IndexFiles {
     /// Missing indexes are rebuilt when needed, and retention can only delete a sealed segment.
     pub(in crate::log) async fn write_or_remove(
         &self,
-        directory: &LogDirectory,
+        space: &DirectorySpace,
         log: &Path,
     ) -> Result<(), LogError> {
-        match self.write_with_retries(directory, log).await {
+        match self.write_with_retries(space, log).await {
             Err(LogError::Io { path, error }) if is_out_of_space(&error) => {
-                directory.check_works()?;
+                space.directory().check_works()?;
                 logging::warn!(path = %path.display(), %error,
                     "failed to write a segment's indexes; they will be rebuilt when needed");
                 let path = |end: &FileEnd| segment_path(log, self.base_offset, end.extension);
-                remove_files(directory.disk(), log, self.ends.iter().map(path).collect()).await
+                remove_files(
+                    space.directory().disk(),
+                    log,
+                    self.ends.iter().map(path).collect(),
+                )
+                .await
             }
             outcome => outcome,
         }

@@ -223,4 +223,9 @@ impl Journals {
             .get(directory)
             .is_some_and(|it| it.is_allowed)
     }
+
+    /// Returns whether a test has disabled this rule.
+    pub(super) fn breaks(&self, rule: BrokenJournal) -> bool {
+        self.broken == Some(rule)
+    }
 }

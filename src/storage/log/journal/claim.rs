@@ -5,6 +5,7 @@
 
 use std::io::Error;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use bytes::Bytes;
 use ringlog_base::types::{Offset, TopicIdPartition};
@@ -12,8 +13,8 @@ use ringlog_formats::log_state::journal::{UNREPLAYED_FILE, continuing_batches};
 use ringlog_formats::log_state::journal_link::{FrameSet, JournalId, JournalLink, RetiredJournal};
 
 use super::backlog::{BrokenJournal, Shared};
-use crate::log::open::Opening;
-use crate::log::{LogError, MixedCheck, OpenError, is_future_name};
+use super::lifecycle::Journaling;
+use crate::log::{LogError, MixedCheck, OpenError, OpenLog, RecoveryReport, is_future_name};
 
 /// What a log that is being opened has outside its segments.
 #[derive(Default)]
@@ -124,45 +125,51 @@ impl Shared {
     }
 }
 
-impl Opening<'_> {
-    /// Fills in the log's claim. Fails if the log needs a journal that no log directory has.
+/// A log that is being opened.
+pub(in crate::log) struct Claimant<'a> {
+    pub(in crate::log) options: &'a OpenLog,
+    pub(in crate::log) path: &'a Path,
+    pub(in crate::log) report: &'a RecoveryReport,
+    /// It has a checkpoint file or batches. Otherwise a crash may have interrupted its creation.
+    pub(in crate::log) has_history: bool,
+}
+
+impl Journaling {
+    /// Fills in a log's claim. Fails if the log needs a journal that no log directory has.
     pub(in crate::log) async fn claim_batches(
-        &mut self,
-        has_checkpoint_file: bool,
+        self: &Rc<Self>,
+        log: &Claimant<'_>,
+        claim: &mut Claim,
     ) -> Result<(), OpenError> {
-        let directory = self.directory;
-        let partition = self.options.key();
-        if self.report.created {
-            directory.await_deferred_journal().await;
-            self.claim.link = self.first_link();
+        let partition = log.options.key();
+        if log.report.created {
+            self.await_deferred().await;
+            claim.link = self.first_link(log);
             return Ok(());
         }
-        // Otherwise a crash has interrupted the log's creation.
-        let has_history = has_checkpoint_file || self.files.values().any(|size| *size > 0);
         let is_uncertain =
-            has_history && (self.report.lost_checkpoint || self.report.has_spoilt_slot);
-        let claim = &mut self.claim;
+            log.has_history && (log.report.lost_checkpoint || log.report.has_spoilt_slot);
         let missing = {
-            let mut shared = directory.journals().locked();
+            let mut shared = self.journals.locked();
             if is_uncertain {
-                claim.link = shared.infer(directory.path(), partition, claim.link);
+                claim.link = shared.infer(self.directory.path(), partition, claim.link);
             }
-            shared.collect(directory.path(), partition, claim);
+            shared.collect(self.directory.path(), partition, claim);
             claim.link.needed().filter(|&journal| {
                 !claim.has_source(journal)
-                    && !shared.rules_out(directory.path(), FrameSet { partition, journal })
+                    && !shared.rules_out(self.directory.path(), FrameSet { partition, journal })
             })
         };
         for (path, set) in claim.files.clone() {
-            let batches = directory.read_batches(&path.join(set.file_name())).await?;
+            let batches = self.old().read_batches(&path.join(set.file_name())).await?;
             claim.add(set.journal, &batches, false);
         }
         if claim.has_saved_file {
-            let path = self.path.join(UNREPLAYED_FILE);
-            claim.batches.extend(directory.read_batches(&path).await?);
+            let path = log.path.join(UNREPLAYED_FILE);
+            claim.batches.extend(self.old().read_batches(&path).await?);
             // A killed process may not have synced the file's name.
-            let synced = directory.disk().sync_dir(&self.path).await;
-            synced.map_err(|error| LogError::flush(&self.path, error))?;
+            let synced = self.directory.disk().sync_dir(log.path).await;
+            synced.map_err(|error| LogError::flush(log.path, error))?;
         }
         let Some(journal) = missing.filter(|_| claim.batches.is_empty()) else {
             return Ok(());
@@ -170,23 +177,22 @@ impl Opening<'_> {
         // The older slot of a checkpoint file often has a link that the newer one has ended.
         if claim.has_saved_file
             || is_uncertain
-            || directory.breaks_journal(BrokenJournal::IgnoresMissingJournal)
+            || self.journals.breaks(BrokenJournal::IgnoresMissingJournal)
         {
-            logging::warn!(partition = %self.options.partition, %journal,
+            logging::warn!(partition = %log.options.partition, %journal,
                 "opening the log without its journal; records that only the journal had are lost");
             return Ok(());
         }
-        Err(missing_journal(&self.path, FrameSet { partition, journal }))
+        Err(missing_journal(log.path, FrameSet { partition, journal }))
     }
 
-    fn first_link(&self) -> JournalLink {
-        let directory = self.directory;
-        if self.options.config.waits_for_each_batch || !directory.has_journal() {
+    fn first_link(&self, log: &Claimant<'_>) -> JournalLink {
+        if log.options.config.waits_for_each_batch || !self.has_journal() {
             return JournalLink::Unrecorded;
         }
-        let journal = directory
-            .journal()
-            .filter(|_| !is_future_name(&self.path.to_string_lossy()));
+        let journal = self
+            .running()
+            .filter(|_| !is_future_name(&log.path.to_string_lossy()));
         journal.map_or(JournalLink::Independent, |it| JournalLink::Needs(it.id))
     }
 }

@@ -18,10 +18,12 @@ use ringlog_runtime::io::{IoClass, Notify, WriteBuffer, is_out_of_space};
 
 use super::backlog::BrokenJournal;
 use super::rings::Journal;
+use crate::log::LogError;
+use crate::log::directory_io::DirectoryIo;
 use crate::log::log::LogInner;
 use crate::log::schedule::{Run, Safety};
+use crate::log::scheduling::unwritten::RunningCommits;
 use crate::log::segment::{WRITE_SIZE_MAX, align_down, align_up};
-use crate::log::{LogDirectory, LogError};
 
 /// A group takes at most this fraction of the ring. A choice: more lets fewer batches overflow to
 /// their segments, but lengthens the commit.
@@ -129,7 +131,7 @@ impl Group {
     }
 
     /// Copies a part of [`Group::range`] into a buffer.
-    fn encode(&self, directory: &LogDirectory, part: &Range<u64>) -> WriteBuffer {
+    fn encode(&self, directory: &DirectoryIo, part: &Range<u64>) -> WriteBuffer {
         let mut buffer = directory.write_buffer((part.end - part.start) as usize);
         let first = self.frames.partition_point(|it| it.position <= part.start) - 1;
         let mut skipped = (part.start - self.frames[first].position) as usize;
@@ -154,7 +156,7 @@ impl Commits {
     /// Waits for other commits. One that fails has failed the directory.
     async fn wait_until(
         &self,
-        directory: &LogDirectory,
+        directory: &DirectoryIo,
         condition: impl Fn() -> bool,
     ) -> Result<(), LogError> {
         while !condition() && !directory.has_failed() {
@@ -165,13 +167,16 @@ impl Commits {
 }
 
 impl Journal {
-    /// Returns when a commit last ended or the first began, while any is running.
-    pub(in crate::log) fn last_progress(&self) -> Option<Monotonic> {
-        (self.commits.running_count.get() > 0).then(|| self.commits.moved_at.get())
+    /// Returns the progress of the commits, while any is running.
+    pub(in crate::log) fn running_commits(&self) -> Option<RunningCommits> {
+        (self.commits.running_count.get() > 0).then(|| RunningCommits {
+            moved_at: self.commits.moved_at.get(),
+            has_own_disk: self.is_separate(),
+        })
     }
 
     /// Waits until nothing writes to the rings, which take no frames.
-    pub(super) async fn await_idle_rings(&self, directory: &LogDirectory) -> Result<(), LogError> {
+    pub(super) async fn await_idle_rings(&self) -> Result<(), LogError> {
         let commits = &self.commits;
         let is_idle = || {
             commits.running_count.get() == 0
@@ -179,9 +184,9 @@ impl Journal {
                 && !self.spaces.iter().any(|it| it.is_preparing.get())
         };
         commits
-            .wait_until(directory, || is_idle() || directory.is_stopped())
+            .wait_until(&self.directory, || is_idle() || self.directory.is_stopped())
             .await?;
-        directory.check_runs()
+        self.directory.check_runs()
     }
 
     /// Continues at the head of an idle ring that was resized.
@@ -218,7 +223,7 @@ impl Journal {
         if group.size > self.ring_size() / GROUP_DIVISOR {
             return false;
         }
-        let Some(position) = self.take(&log.directory, Ring::Direct, size) else {
+        let Some(position) = self.take(Ring::Direct, size) else {
             return false;
         };
         group.frames.push(Frame {
@@ -246,35 +251,35 @@ impl Journal {
 
     /// Returns where to write a group with `RWF_DSYNC`, which saves a wake-up and on some devices
     /// the flush. Such a write covers no earlier group, and cannot be retried on a full disk.
-    fn durable_write_position(&self, directory: &LogDirectory, group: &Group) -> Option<u64> {
+    fn durable_write_position(&self, group: &Group) -> Option<u64> {
         let (in_file, to_end) = Ring::Direct.locate(group.range().start, self.ring_size());
-        let sizes = directory.scheduling().disk.sizes.get();
+        let sizes = self.scheduling.disk.sizes.get();
         let is_allowed = group.follows_flushed
             && !group.is_hurried
             && group.size <= to_end.min(WRITE_SIZE_MAX)
             && self.home.flushes_by_device()
-            && directory.is_dsync_enabled()
+            && self.flusher.is_dsync_enabled()
             && (self.is_separate() || sizes.is_some_and(|it| !it.has_slow_flushes()))
-            && !directory.breaks_journal(BrokenJournal::SkipsFlush);
+            && !self.journals.breaks(BrokenJournal::SkipsFlush);
         is_allowed.then_some(in_file)
     }
 
-    async fn commit(&self, directory: &LogDirectory, group: &Group) -> Result<(), LogError> {
+    async fn commit(&self, group: &Group) -> Result<(), LogError> {
         let commits = &self.commits;
         let range = group.range();
         let flush_failed = |error| LogError::flush(self.file.path(), error);
-        let durable_position = self.durable_write_position(directory, group);
+        let durable_position = self.durable_write_position(group);
         if let Some(position) = durable_position {
             let written = self
                 .file
-                .write_durably(group.encode(directory, &range), position)
+                .write_durably(group.encode(&self.directory, &range), position)
                 .await;
             written.map_err(flush_failed)?;
         } else {
-            self.write(directory, group).await?;
+            self.write(group).await?;
         }
         commits
-            .wait_until(directory, || commits.written.get() == range.start)
+            .wait_until(&self.directory, || commits.written.get() == range.start)
             .await?;
         commits.written.set(range.end);
         commits.progressed.notify_all();
@@ -285,26 +290,26 @@ impl Journal {
         if group.flushed.0.is_empty() {
             return Ok(());
         }
-        let metrics = directory.metrics();
+        let metrics = self.directory.metrics();
         metrics.record(Distribution::FlushLogs, group.flushed.0.len() as u64);
         metrics.record(Distribution::FlushSize, group.size);
         if durable_position.is_some() {
             commits
-                .wait_until(directory, || commits.durable.get() >= range.start)
+                .wait_until(&self.directory, || commits.durable.get() >= range.start)
                 .await?;
-        } else if !directory.breaks_journal(BrokenJournal::SkipsFlush) {
+        } else if !self.journals.breaks(BrokenJournal::SkipsFlush) {
             self.file.sync_data().await.map_err(flush_failed)?;
         }
         commits.durable.update(|it| it.max(range.end));
         // A flush that failed on another shard may have discarded this write (rule 10).
-        directory.check_works()?;
+        self.directory.check_works()?;
         // Any frame of the group shows this position, so a corrupt one harms only its partition.
         self.watched.reached(Ring::Direct, range.start + 1);
         group.flushed.report(Safety::PowerLoss);
         Ok(())
     }
 
-    async fn write(&self, directory: &LogDirectory, group: &Group) -> Result<(), LogError> {
+    async fn write(&self, group: &Group) -> Result<(), LogError> {
         let mut rest = group.range();
         let mut writes = Vec::new();
         while !rest.is_empty() {
@@ -312,8 +317,11 @@ impl Journal {
             let part = rest.start..rest.end.min(rest.start + to_end.min(WRITE_SIZE_MAX));
             rest.start = part.end;
             let write = move || {
-                self.file
-                    .write_at(group.encode(directory, &part), in_file, IoClass::Commit)
+                self.file.write_at(
+                    group.encode(&self.directory, &part),
+                    in_file,
+                    IoClass::Commit,
+                )
             };
             writes.push((write(), write));
         }
@@ -322,7 +330,7 @@ impl Journal {
             let written = match first.await {
                 // A copy-on-write file system needs space even here.
                 Err(error) if is_out_of_space(&error) => {
-                    directory.serving_wait().retry(write).await
+                    self.space.serving_wait().retry(write).await
                 }
                 written => written,
             };
@@ -333,10 +341,10 @@ impl Journal {
 }
 
 /// Starts the commits until the directory stops or fails.
-pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
+pub(super) async fn run(journal: Rc<Journal>) {
     let commits = &journal.commits;
-    let reactor = directory.reactor();
-    while !directory.is_stopped() {
+    let reactor = journal.directory.reactor();
+    while !journal.directory.is_stopped() {
         if !journal.is_commit_due() {
             commits.changed.notified().await;
             continue;
@@ -362,13 +370,13 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
         }
         commits.running_count.update(|it| it + 1);
         let journal = Rc::clone(&journal);
-        let directory = directory.clone();
         let committing = async move {
-            if let Err(error) = journal.commit(&directory, &group).await {
-                directory.fail(&error);
+            if let Err(error) = journal.commit(&group).await {
+                journal.directory.fail(&error);
             }
             journal.commits.running_count.update(|it| it - 1);
-            journal.commits.moved_at.set(directory.reactor().recent());
+            let ended_at = journal.directory.reactor().recent();
+            journal.commits.moved_at.set(ended_at);
             journal.commits.progressed.notify_all();
             journal.commit_if_due();
         };

@@ -4,7 +4,7 @@
 //! resized, and they take no frame until the header durably has their new size.
 
 use super::rings::Journal;
-use crate::log::{LogDirectory, LogError};
+use crate::log::LogError;
 
 impl Journal {
     /// Starts to empty the rings if they are at most half as large as `size`. Each growth sends
@@ -18,14 +18,14 @@ impl Journal {
     }
 
     /// Gives the rings their new size. All their frames are released.
-    pub(super) async fn grow(&self, directory: &LogDirectory, size: u64) -> Result<(), LogError> {
+    pub(super) async fn grow(&self, size: u64) -> Result<(), LogError> {
         assert!(self.generations.is_empty());
-        self.await_idle_rings(directory).await?;
+        self.await_idle_rings().await?;
         let before = self.ring_size();
         let heads = self.heads();
         // The header with the higher starts is the newer one.
         let starts = heads.map(|head| (head + 1).next_multiple_of(size));
-        self.write_header(directory, size, starts).await?;
+        self.write_header(size, starts).await?;
         assert_eq!(self.heads(), heads, "a ring takes no frame while it grows");
         for (space, start) in self.spaces.iter().zip(starts) {
             space.restart(size, start);
@@ -33,10 +33,10 @@ impl Journal {
         self.restart_commits();
         self.generations.restart(starts);
         // The cached ring's new pages replace as much of the tail cache.
-        directory.tail_budget().add_unwritten(size - before);
-        self.prepare_starts(directory).await;
+        self.tail_budget.add_unwritten(size - before);
+        self.prepare_starts().await;
         self.growing_to.set(None);
-        logging::info!(directory = %directory.path().display(), ring_bytes = size,
+        logging::info!(directory = %self.directory.path().display(), ring_bytes = size,
             "the journal has grown, so that its many busy partitions gather larger writes");
         Ok(())
     }

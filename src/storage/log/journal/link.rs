@@ -20,7 +20,7 @@ impl LogInner {
         }
         if state.wanted.get() != link {
             state.wanted.set(link);
-            self.directory.want_checkpoint(self);
+            self.directory.checkpoints().want(self);
         }
         state.durable.get() == link
     }

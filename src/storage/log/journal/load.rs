@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind};
 use std::path::Path;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use ringlog_formats::log_state::journal::{
@@ -13,31 +14,59 @@ use ringlog_formats::log_state::journal_link::{FrameSet, RETIRED_FILE, RetiredJo
 use ringlog_formats::log_state::ring_ends::{RING_ENDS_FILE, RingEnds, outdated_journal};
 use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 
-use super::home::{Home, list_files};
-use crate::log::{LogDirectory, LogError};
+use super::home::{Home, JournalFolder, list_files};
+use crate::log::directory_io::DirectoryIo;
+use crate::log::partitions::PartitionDirectories;
+use crate::log::space::space_monitor::DirectorySpace;
+use crate::log::{Journals, LogError};
 
 const READ_SIZE: usize = 1 << 20;
 
 /// Both rings of the largest size, twice.
 const FILE_SIZE_MAX: usize = 4 << 30;
 
-impl LogDirectory {
+/// Reads and removes the journals that a log directory has on disk. Each shard has its own.
+pub struct OldJournals {
+    pub(super) directory: Rc<DirectoryIo>,
+    pub(super) space: Rc<DirectorySpace>,
+    pub(super) journals: Journals,
+    pub(super) folder: Rc<JournalFolder>,
+    pub(super) partitions: Rc<PartitionDirectories>,
+}
+
+impl OldJournals {
+    pub(in crate::log) fn new(
+        folder: JournalFolder,
+        space: &Rc<DirectorySpace>,
+        partitions: &Rc<PartitionDirectories>,
+    ) -> OldJournals {
+        OldJournals {
+            directory: Rc::clone(&folder.directory),
+            space: Rc::clone(space),
+            journals: folder.journals.clone(),
+            folder: Rc::new(folder),
+            partitions: Rc::clone(partitions),
+        }
+    }
+
     /// Reads this shard's share of the old journals. Every shard calls it before any opens a log.
-    pub async fn load_journals(&self) -> Result<(), LogError> {
-        let (own, count) = (self.reactor().shard().index(), self.reactor().shard_count());
+    pub async fn load(&self) -> Result<(), LogError> {
+        let reactor = self.directory.reactor();
+        let (own, count) = (reactor.shard().index(), reactor.shard_count());
         let loaded = self.load_where(|shard| usize::from(shard) % count == own);
-        loaded.await.inspect_err(|error| self.fail(error))
+        loaded.await.inspect_err(|error| self.directory.fail(error))
     }
 
     pub(super) async fn load_where(&self, is_own: impl Fn(u16) -> bool) -> Result<(), LogError> {
-        let files = list_files(self.disk(), self.path()).await?;
+        let files = list_files(self.directory.disk(), self.directory.path()).await?;
         let names = files.iter().map(|it| it.name.as_str());
-        let home = self.journal_home().await?;
-        let ring_files = if home.path == self.path() {
+        let home = self.folder.home().await?;
+        let ring_files = if home.path == self.directory.path() {
             &files
         } else {
             if is_own(0) && names.clone().any(|it| parse_ring_name(it).is_some()) {
-                logging::warn!(directory = %self.path().display(), journals = %home.path.display(),
+                logging::warn!(directory = %self.directory.path().display(),
+                    journals = %home.path.display(),
                     "ignoring the journal files in the log directory, because its journals are in \
                      another folder; shut down cleanly and start again to replay them");
             }
@@ -45,15 +74,17 @@ impl LogDirectory {
         };
         let rings = ring_files.iter().filter_map(|it| parse_ring_name(&it.name));
         let shards: BTreeSet<_> = rings.map(|(shard, _)| shard).collect();
-        self.journals().with(self.path(), |backlog| {
+        self.journals.with(self.directory.path(), |backlog| {
             backlog.has_old_files |= !shards.is_empty();
             backlog.unclaimed.extend(names.filter_map(FrameSet::parse));
         });
         if files.iter().any(|it| it.name == RETIRED_FILE) {
-            let path = self.path().join(RETIRED_FILE);
-            let read = self.disk().read_file(&path, FILE_SIZE_MAX).await;
+            let path = self.directory.path().join(RETIRED_FILE);
+            let read = self.directory.disk().read_file(&path, FILE_SIZE_MAX).await;
             match RetiredJournal::decode_all(&read.map_err(|error| LogError::io(&path, error))?) {
-                Some(retired) => self.journals().with(self.path(), |it| it.retired = retired),
+                Some(retired) => self
+                    .journals
+                    .with(self.directory.path(), |it| it.retired = retired),
                 None if is_own(0) => logging::warn!(path = %path.display(),
                     "ignoring this corrupt file; a partition that has been absent since a crash \
                      may be offline when it returns"),
@@ -62,8 +93,8 @@ impl LogDirectory {
         }
         let mut recorded = Vec::new();
         if files.iter().any(|it| it.name == RING_ENDS_FILE) {
-            let path = self.path().join(RING_ENDS_FILE);
-            let read = self.disk().read_file(&path, FILE_SIZE_MAX).await;
+            let path = self.directory.path().join(RING_ENDS_FILE);
+            let read = self.directory.disk().read_file(&path, FILE_SIZE_MAX).await;
             match RingEnds::decode_all(&read.map_err(|error| LogError::io(&path, error))?) {
                 Some(ends) => recorded = ends,
                 None if is_own(0) => logging::warn!(path = %path.display(),
@@ -104,7 +135,7 @@ impl LogDirectory {
         let journal = header.id();
         if header.has_cached_ring == Some(true) && cached.is_none() {
             // A crash while the journal is removed leaves its direct ring.
-            let is_retired = self.journals().with(self.path(), |backlog| {
+            let is_retired = self.journals.with(self.directory.path(), |backlog| {
                 backlog.half_removed.insert(shard);
                 backlog.retired.iter().any(|it| it.id == journal)
             });
@@ -114,11 +145,11 @@ impl LogDirectory {
         }
         let (ends, scans) = scan_rings(header, cached.as_ref(), &direct).await?;
         if ends.is_outdated_by(recorded) {
-            let text = outdated_journal(self.path());
+            let text = outdated_journal(self.directory.path());
             return Err(LogError::io(direct.path(), Error::other(text)));
         }
         // A log must not take a partly read journal for a whole one.
-        self.journals().with(self.path(), |backlog| {
+        self.journals.with(self.directory.path(), |backlog| {
             backlog.journals.insert(shard, journal);
             for (ring, scan) in Ring::ALL.into_iter().zip(scans) {
                 for (partition, batch) in scan.finish() {
@@ -146,7 +177,9 @@ impl LogDirectory {
         shard: u16,
     ) -> Result<Option<File>, LogError> {
         let path = home.path.join(ring.file_name(shard));
-        let opened = home.disk.open(&path, self.locked_for_writing(false));
+        let opened = home
+            .disk
+            .open(&path, self.directory.locked_for_writing(false));
         let file = match opened.await {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(|error| LogError::io(&path, error))?,
@@ -158,7 +191,7 @@ impl LogDirectory {
 
     /// Returns the batches that an earlier startup saved in a file.
     pub(super) async fn read_batches(&self, path: &Path) -> Result<Vec<Bytes>, LogError> {
-        let read = self.disk().read_file(path, FILE_SIZE_MAX).await;
+        let read = self.directory.disk().read_file(path, FILE_SIZE_MAX).await;
         let contents = read.map_err(|error| LogError::io(path, error))?;
         Ok(split_batches(contents.into()))
     }

@@ -40,6 +40,8 @@ mod rings;
 mod watch;
 
 pub use backlog::{BrokenJournal, Journals};
+pub(super) use home::JournalFolder;
 pub use lifecycle::JournalOptions;
-pub(super) use lifecycle::JournalState;
+pub(super) use lifecycle::Journaling;
+pub(super) use load::OldJournals;
 pub(super) use rings::Journal;

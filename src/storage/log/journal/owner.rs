@@ -5,7 +5,8 @@ use std::path::Path;
 
 use ringlog_runtime::io::{Disk, Origin};
 
-use crate::log::{LogDirectory, LogError};
+use super::home::JournalFolder;
+use crate::log::LogError;
 
 pub(super) const OWNER_FILE: &str = "owner";
 const OWNER_SIZE_MAX: usize = 64 << 10;
@@ -75,15 +76,15 @@ fn other_owner(text: &str, directory: &Identity, folder: &Identity) -> Option<Id
     (owned.is_same(folder) && !owner.is_same(directory)).then_some(owner)
 }
 
-impl LogDirectory {
+impl JournalFolder {
     /// Returns a folder's [`OWNER_FILE`], and the identities of this directory and of the folder.
     async fn read_owner(&self, folder: &Path) -> Result<(Vec<u8>, Identity, Identity), LogError> {
-        let (disk, path) = (self.disk(), folder.join(OWNER_FILE));
+        let (disk, path) = (self.directory.disk(), folder.join(OWNER_FILE));
         let stored = match disk.read_file(&path, OWNER_SIZE_MAX).await {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             read => read.map_err(|error| LogError::io(&path, error))?,
         };
-        let directory = Identity::of(disk, self.path()).await;
+        let directory = Identity::of(disk, self.directory.path()).await;
         Ok((stored, directory, Identity::of(disk, folder).await))
     }
 
@@ -103,7 +104,7 @@ impl LogDirectory {
                 "{} is a copy, and these are the journals of its original, last seen at {}. Copy \
                  this folder to another shard.journal.dir, and set that key. If the original will \
                  never start again, delete {} instead",
-                self.path().display(),
+                self.directory.path().display(),
                 owner.path,
                 path.display()
             );
@@ -113,7 +114,7 @@ impl LogDirectory {
         if contents == stored {
             return Ok(());
         }
-        let written = self.journal_home().await?.disk.write_file(&path, contents);
+        let written = self.home().await?.disk.write_file(&path, contents);
         match written.await.map_err(|it| LogError::replacing(&path, it)) {
             Err(error) if error.is_no_space() => {
                 logging::warn!(%error, "the journal folder is not protected against a copy of \

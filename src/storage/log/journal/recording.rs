@@ -21,9 +21,8 @@ impl Journal {
         batch: [&Bytes; 2],
         run: Run,
     ) -> Result<bool, LogError> {
-        let directory = &log.directory;
         let had_space = match ring {
-            Ring::Cached => self.store(directory, log.key(), batch)?,
+            Ring::Cached => self.store(log.key(), batch)?,
             Ring::Direct => self.stage(log, batch, run),
         };
         if !had_space {
@@ -32,12 +31,13 @@ impl Journal {
         if ring == Ring::Cached {
             log.schedule(|it| it.journaled(run, Safety::Kill));
         }
-        (directory.landmarks()).count_path(|| WritePath::in_ring(ring, run.to.bytes - run.from));
+        (self.directory.landmarks())
+            .count_path(|| WritePath::in_ring(ring, run.to.bytes - run.from));
         let needs_flush =
-            log.flushes_before_ack() && !directory.breaks_journal(BrokenJournal::ReleasesUnflushed);
+            log.flushes_before_ack() && !self.journals.breaks(BrokenJournal::ReleasesUnflushed);
         self.enlist(log, run.to.bytes, needs_flush);
         if !batch[1].is_empty() {
-            self.pin_request(directory.tail_budget());
+            self.pin_request();
         }
         Ok(true)
     }
@@ -49,6 +49,6 @@ impl LogInner {
     pub(in crate::log) fn can_use_journal(&self) -> bool {
         !self.config.borrow().waits_for_each_batch
             && !self.is_future()
-            && !self.directory.journal_state().is_abandoned.get()
+            && !self.directory.journaling().is_abandoned.get()
     }
 }

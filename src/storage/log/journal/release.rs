@@ -14,9 +14,9 @@ use ringlog_runtime::io::Notify;
 
 use super::backlog::BrokenJournal;
 use super::rings::Journal;
+use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::schedule::Ends;
-use crate::log::{LogDirectory, LogError, TailBudget};
 
 /// A generation ends when it has this fraction of either ring. A choice: smaller generations free
 /// space more evenly, but each release writes the header.
@@ -144,11 +144,11 @@ impl Journal {
     }
 
     /// Notes that the last frame's batch keeps its request in memory until its segment has it.
-    pub(super) fn pin_request(&self, budget: &TailBudget) {
+    pub(super) fn pin_request(&self) {
         let mut queue = self.generations.queue.borrow_mut();
         let last = queue.back_mut().expect("the frame is enlisted");
         if last.pins_from.is_none() {
-            last.pins_from = Some(budget.received_size());
+            last.pins_from = Some(self.tail_budget.received_size());
             self.generations.changed.notify_all();
         }
     }
@@ -176,11 +176,7 @@ impl Journal {
     }
 
     /// Waits until no recovery can find a frame that `partition` has now.
-    pub(super) async fn release(
-        &self,
-        directory: &LogDirectory,
-        partition: TopicIdPartition,
-    ) -> Result<(), LogError> {
+    pub(super) async fn release(&self, partition: TopicIdPartition) -> Result<(), LogError> {
         let generations = &self.generations;
         let Some(wanted) = self.start_release(partition) else {
             return Ok(());
@@ -190,13 +186,13 @@ impl Journal {
             if generations.first_number.get() >= wanted {
                 return Ok(());
             }
-            directory.check_runs()?;
+            self.directory.check_runs()?;
             changed.await;
         }
     }
 
     /// Returns how many generations to release now, after ending them.
-    fn due_count(&self, directory: &LogDirectory, now: Monotonic) -> usize {
+    fn due_count(&self, now: Monotonic) -> usize {
         let generations = &self.generations;
         let queue = generations.queue.borrow();
         let wanted_count = if self.growing_to.get().is_some() {
@@ -211,8 +207,8 @@ impl Journal {
             rings.any(|(last, end)| last - end >= self.ring_size() / KEPT_DIVISOR)
         };
         let is_due = |it: &&Generation| it.ends.is_some_and(is_displaced) || it.has_expired(now);
-        let rings_size = self.ring_size() * directory.reactor().shard_count() as u64;
-        let kept_from = directory.tail_budget().oldest_kept(rings_size);
+        let rings_size = self.ring_size() * self.directory.reactor().shard_count() as u64;
+        let kept_from = self.tail_budget.oldest_kept(rings_size);
         let pins_too_much = |it: &Generation| it.pins_from.is_some_and(|from| from < kept_from);
         let old_count = queue.iter().take_while(is_due).count();
         let last_pinning = queue.iter().rposition(pins_too_much);
@@ -225,20 +221,19 @@ impl Journal {
         count
     }
 
-    async fn release_oldest(&self, directory: &LogDirectory, count: usize) -> Result<(), LogError> {
+    async fn release_oldest(&self, count: usize) -> Result<(), LogError> {
         let generations = &self.generations;
         let members: Vec<_> = (generations.queue.borrow().range(..count))
             .flat_map(|it| it.members.iter().cloned())
             .collect();
-        self.grow_to_hold(directory.scheduler().wanted_ring_size());
-        if !directory.breaks_journal(BrokenJournal::ReleasesUnwritten) {
+        self.grow_to_hold(self.scheduling.scheduler().wanted_ring_size());
+        if !self.journals.breaks(BrokenJournal::ReleasesUnwritten) {
             store(&members).await?;
         }
-        directory.check_runs()?;
+        self.directory.check_runs()?;
         let starts = generations.queue.borrow()[count - 1].ends;
         let starts = starts.expect("a generation ends before it is released");
-        self.write_header(directory, self.ring_size(), starts)
-            .await?;
+        self.write_header(self.ring_size(), starts).await?;
         for (space, start) in self.spaces.iter().zip(starts) {
             assert!((space.start.get()..=space.head.get()).contains(&start));
             space.start.set(start);
@@ -273,18 +268,19 @@ async fn store(members: &[Member]) -> Result<(), LogError> {
 }
 
 /// Releases generations until the directory stops or fails.
-pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
+pub(super) async fn run(journal: Rc<Journal>) {
+    let directory = &journal.directory;
     let reactor = directory.reactor();
     let generations = &journal.generations;
     while !directory.is_stopped() {
         let now = reactor.now();
-        let count = journal.due_count(&directory, now);
+        let count = journal.due_count(now);
         let growing_to = journal.growing_to.get();
         if count > 0 || growing_to.is_some() {
             let freed = match growing_to.filter(|_| count == 0) {
-                Some(size) => journal.grow(&directory, size).await,
+                Some(size) => journal.grow(size).await,
                 None => {
-                    let releasing = journal.release_oldest(&directory, count);
+                    let releasing = journal.release_oldest(count);
                     directory.working(Work::JournalReleases, releasing).await
                 }
             };

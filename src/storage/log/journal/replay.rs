@@ -13,16 +13,17 @@ use ringlog_formats::log_state::journal_link::JournalLink;
 
 use super::backlog::BrokenJournal;
 use super::claim::Claim;
+use super::lifecycle::Journaling;
 use crate::log::log::LogInner;
-use crate::log::recovery::checkpoint;
 use crate::log::schedule::{Run, Safety};
 use crate::log::segment_files::remove_files;
-use crate::log::{LogDirectory, LogError, RecoveryReport, discontinuity};
+use crate::log::{LogError, RecoveryReport, checkpoint, discontinuity};
 
-impl LogDirectory {
+impl Journaling {
     /// Keeps the journal's batches for the log in `path`, which could not be opened.
     pub(in crate::log) fn failed_to_open(&self, partition: TopicIdPartition, path: &Path) {
-        self.journals().failed_to_open(self.path(), partition, path);
+        self.journals
+            .failed_to_open(self.directory.path(), partition, path);
     }
 }
 
@@ -39,7 +40,8 @@ pub(in crate::log) fn replay(
     if claim.has_torn_cached_frame && !log.flushes_before_ack() {
         batches.push(Bytes::new());
     }
-    if !log.directory.breaks_journal(BrokenJournal::ReplaysNothing) {
+    let journals = &log.directory.journaling().journals;
+    if !journals.breaks(BrokenJournal::ReplaysNothing) {
         append_contiguous(log, batches.clone(), report, append);
     }
     let has_work = claim.has_saved_file
@@ -85,7 +87,7 @@ pub(super) fn contains_all(state: &LogState, mut batches: Vec<Bytes>) -> bool {
 /// Takes the claimed batches out of the backlog. With `has_work`, the journals that the log depends
 /// on stay until [`store`] has completed.
 fn take(log: &LogInner, claim: &Claim, has_work: bool) {
-    for (path, backlog) in &mut log.directory.journals().locked().directories {
+    for (path, backlog) in &mut log.directory.journaling().journals.locked().directories {
         let mut is_needed = path == log.directory.path();
         for (set, entry) in backlog.entries_of(log.key()) {
             entry.open_log = Some(log.path.clone());
@@ -112,7 +114,7 @@ async fn store(log: &Rc<LogInner>, claim: Claim, bytes: u64) -> Result<(), LogEr
         }
         _ => JournalLink::Independent,
     });
-    let permit = directory.journal_state().unlinking.acquire(1).await;
+    let permit = directory.journaling().unlinking.acquire(1).await;
     if state.durable.get() != state.wanted.get() {
         checkpoint::make(log).await?;
     }
@@ -127,11 +129,13 @@ async fn store(log: &Rc<LogInner>, claim: Claim, bytes: u64) -> Result<(), LogEr
     }
     for (path, set) in claim.files {
         directory
+            .journaling()
+            .old()
             .remove_unclaimed(&path.join(set.file_name()))
             .await;
     }
     state.is_replaying.set(false);
-    directory.journals().replayed(log.key());
+    directory.journaling().journals.replayed(log.key());
     Ok(())
 }
 

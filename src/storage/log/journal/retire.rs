@@ -24,17 +24,17 @@ use ringlog_formats::log_state::ring_ends::RING_ENDS_FILE;
 use ringlog_runtime::io::{DirEntry, OpenOptions};
 
 use super::backlog::{BrokenJournal, Entry};
+use super::load::OldJournals;
 use super::replay::contains_all;
-use crate::log::open::PARTITION_METADATA;
 use crate::log::segment_files::remove_files;
-use crate::log::{CHECKPOINT_FILE, LogDirectory, LogError};
+use crate::log::{CHECKPOINT_FILE, LogError, PARTITION_METADATA};
 
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;
 
-impl LogDirectory {
+impl OldJournals {
     /// Removes all journals. Returns `false` without doing so while a log is still replaying.
-    pub(super) async fn remove_journals(&self) -> Result<bool, LogError> {
-        let (journals, path) = (self.journals(), self.path());
+    pub(super) async fn remove(&self) -> Result<bool, LogError> {
+        let (journals, path) = (&self.journals, self.directory.path());
         let entries = journals.with(path, |it| {
             it.replaying.is_empty().then(|| it.entries.clone())
         });
@@ -61,11 +61,15 @@ impl LogDirectory {
                 .await?;
             }
         }
-        self.check_works()?;
+        self.directory.check_works()?;
         self.record_retired(&entries).await?;
         self.remove_rings().await?;
         // It may not exist, and says nothing about later journals.
-        let _ = self.disk().remove_file(&path.join(RING_ENDS_FILE)).await;
+        let _ = self
+            .directory
+            .disk()
+            .remove_file(&path.join(RING_ENDS_FILE))
+            .await;
         journals.with(path, |backlog| {
             backlog.has_old_files = false;
             backlog.journals.clear();
@@ -84,9 +88,9 @@ impl LogDirectory {
     ) -> Result<(), LogError> {
         logs.extend(entry.failed_log.clone());
         logs.retain(|log| entry.open_log.as_ref() != Some(log));
-        let mut is_kept = entry.is_obsolete || self.breaks_journal(BrokenJournal::DropsUnclaimed);
+        let mut is_kept = entry.is_obsolete || self.journals.breaks(BrokenJournal::DropsUnclaimed);
         for log in logs {
-            let (state, link) = self.peek_checkpoint(&log).await.unzip();
+            let (state, link) = self.partitions.peek_checkpoint(&log).await.unzip();
             if link == Some(JournalLink::Stored(set.journal))
                 && state.is_some_and(|it| contains_all(&it, entry.batches.clone()))
             {
@@ -96,8 +100,8 @@ impl LogDirectory {
                 continue;
             }
             let path = log.join(UNREPLAYED_FILE);
-            self.journals()
-                .with(self.path(), |it| it.unopened.insert(log));
+            self.journals
+                .with(self.directory.path(), |it| it.unopened.insert(log));
             match self.save_batches(&path, &entry.batches).await {
                 // The partition was deleted or quarantined meanwhile.
                 Err(error) if error.is_not_found() => continue,
@@ -109,11 +113,11 @@ impl LogDirectory {
             is_kept = true;
         }
         if !is_kept {
-            self.save_batches(&self.path().join(set.file_name()), &entry.batches)
+            self.save_batches(&self.directory.path().join(set.file_name()), &entry.batches)
                 .await?;
             if self
-                .journals()
-                .with(self.path(), |it| it.unclaimed.insert(set))
+                .journals
+                .with(self.directory.path(), |it| it.unclaimed.insert(set))
             {
                 self.report_unclaimed(set);
             }
@@ -125,7 +129,12 @@ impl LogDirectory {
     /// If a killed process left the newest slot unflushed, a power loss would restore the link.
     async fn sync_checkpoint(&self, log: &Path) -> Result<bool, LogError> {
         let path = log.join(CHECKPOINT_FILE);
-        let Ok(file) = self.disk().open(&path, OpenOptions::default()).await else {
+        let Ok(file) = self
+            .directory
+            .disk()
+            .open(&path, OpenOptions::default())
+            .await
+        else {
             return Ok(false);
         };
         let synced = file.sync_data().await;
@@ -140,13 +149,14 @@ impl LogDirectory {
             read => read?,
         };
         all.extend_from_slice(batches);
-        self.space_wait()
+        self.space
+            .wait()
             .write_file(path, &valid_batches(all).concat())
             .await
     }
 
     async fn record_retired(&self, entries: &BTreeMap<FrameSet, Entry>) -> Result<(), LogError> {
-        let retired = self.journals().with(self.path(), |backlog| {
+        let retired = self.journals.with(self.directory.path(), |backlog| {
             let ids = backlog
                 .journals
                 .values()
@@ -161,20 +171,21 @@ impl LogDirectory {
         });
         if let Some(retired) = retired {
             let (path, contents) = (
-                self.path().join(RETIRED_FILE),
+                self.directory.path().join(RETIRED_FILE),
                 RetiredJournal::encode_all(&retired),
             );
-            self.space_wait().write_file(&path, &contents).await?;
-            self.journals().with(self.path(), |it| it.retired = retired);
+            self.space.wait().write_file(&path, &contents).await?;
+            self.journals
+                .with(self.directory.path(), |it| it.retired = retired);
         }
-        self.check_works()
+        self.directory.check_works()
     }
 
     /// Removes the journals' files, except those that an operator has added since startup.
     async fn remove_rings(&self) -> Result<(), LogError> {
-        let home = self.journal_home().await?;
+        let home = self.folder.home().await?;
         let files = match home.list_files().await {
-            Err(error) if error.is_not_found() && home.path != self.path() => {
+            Err(error) if error.is_not_found() && home.path != self.directory.path() => {
                 logging::warn!(%error, "the journal folder was removed; no log depends on it");
                 return Ok(());
             }
@@ -184,7 +195,7 @@ impl LogDirectory {
             .iter()
             .filter(|it| it.size > JOURNAL_HEADER_SIZE as u64);
         let mut unread: BTreeSet<_> = used.filter_map(|it| journal_shard(&it.name)).collect();
-        self.journals().with(self.path(), |it| {
+        self.journals.with(self.directory.path(), |it| {
             unread.retain(|shard| {
                 !it.journals.contains_key(shard) && !it.half_removed.contains(shard)
             });
@@ -196,31 +207,34 @@ impl LogDirectory {
             });
             let paths = removed.map(|it| home.path.join(&it.name)).collect();
             remove_files(&home.disk, &home.path, paths).await?;
-            self.check_works()?;
+            self.directory.check_works()?;
         }
         Ok(())
     }
 
     /// Logs the files of batches that no log has claimed at this startup either.
     pub(super) fn report_all_unclaimed(&self) {
-        for set in self.journals().with(self.path(), |it| it.unclaimed.clone()) {
+        for set in self
+            .journals
+            .with(self.directory.path(), |it| it.unclaimed.clone())
+        {
             self.report_unclaimed(set);
         }
     }
 
     fn report_unclaimed(&self, set: FrameSet) {
-        let path = self.path().join(set.file_name());
+        let path = self.directory.path().join(set.file_name());
         logging::warn!(path = %path.display(), topic_id = %set.partition.topic_id,
             partition = set.partition.partition,
             "keeping records from a journal in this file, because their partition's directory is \
              absent, was replaced, or lacks the records before them. Put the original directory \
              back to replay them, or delete the file; `ringlog log dump` reads it");
-        self.landmarks().report_kept(path);
+        self.directory.landmarks().report_kept(path);
     }
 
     /// Gives up the batches of partitions that were deleted, or reassigned to other brokers.
     pub async fn release_batches_where(&self, is_gone: impl Fn(&TopicIdPartition) -> bool) {
-        let files: Vec<_> = self.journals().with(self.path(), |backlog| {
+        let files: Vec<_> = self.journals.with(self.directory.path(), |backlog| {
             for (set, entry) in &mut backlog.entries {
                 entry.is_obsolete |= is_gone(&set.partition);
             }
@@ -230,7 +244,7 @@ impl LogDirectory {
                 .collect()
         });
         for set in files {
-            self.remove_unclaimed(&self.path().join(set.file_name()))
+            self.remove_unclaimed(&self.directory.path().join(set.file_name()))
                 .await;
         }
     }
@@ -240,7 +254,7 @@ impl LogDirectory {
         &self,
         is_selected: impl Fn(&TopicIdPartition) -> bool,
     ) -> Result<BTreeSet<TopicIdPartition>, LogError> {
-        let mut journaled: BTreeSet<_> = self.journals().with(self.path(), |backlog| {
+        let mut journaled: BTreeSet<_> = self.journals.with(self.directory.path(), |backlog| {
             let sets = backlog.entries.keys().chain(&backlog.unclaimed);
             sets.map(|it| it.partition).filter(is_selected).collect()
         });
@@ -254,7 +268,7 @@ impl LogDirectory {
 
     /// Removes a file that no log will replay, so a failure costs only its space.
     pub(super) async fn remove_unclaimed(&self, path: &Path) {
-        if let Err(error) = self.disk().remove_file(path).await {
+        if let Err(error) = self.directory.disk().remove_file(path).await {
             logging::warn!(path = %path.display(), %error, "failed to remove an obsolete file");
         }
     }
@@ -264,15 +278,16 @@ impl LogDirectory {
         &self,
         wanted: &BTreeSet<PartitionIndex>,
     ) -> Result<BTreeMap<TopicIdPartition, BTreeSet<PathBuf>>, LogError> {
-        let entries = self.disk().list_dir(self.path()).await;
+        let entries = self.directory.disk().list_dir(self.directory.path()).await;
         let mut places: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        for entry in entries.map_err(|error| LogError::io(self.path(), error))? {
+        for entry in entries.map_err(|error| LogError::io(self.directory.path(), error))? {
             let index =
                 partition_index(&entry.name).filter(|it| entry.is_dir && wanted.contains(it));
             let Some(partition) = index else { continue };
-            let path = self.path().join(&entry.name);
+            let path = self.directory.path().join(&entry.name);
             let metadata = path.join(PARTITION_METADATA);
             let read = self
+                .directory
                 .disk()
                 .read_file(&metadata, PARTITION_METADATA_SIZE_MAX);
             let text = match read.await {
@@ -294,9 +309,12 @@ impl LogDirectory {
 
     /// Returns whether a log may still have saved batches, which older releases would ignore.
     pub(super) async fn has_saved_batches(&self) -> bool {
-        for log in self.journals().with(self.path(), |it| it.unopened.clone()) {
+        for log in self
+            .journals
+            .with(self.directory.path(), |it| it.unopened.clone())
+        {
             let is_saved = |it: &DirEntry| it.name == UNREPLAYED_FILE && it.size > 0;
-            let may_have_batches = match self.disk().list_dir(&log).await {
+            let may_have_batches = match self.directory.disk().list_dir(&log).await {
                 Ok(entries) => entries.iter().any(is_saved),
                 Err(error) => error.kind() != ErrorKind::NotFound,
             };

@@ -18,17 +18,27 @@ use ringlog_runtime::io::{File, IoClass, MappedFile};
 
 use super::commit::{self, Commits};
 use super::home::Home;
-use super::lifecycle::JournalOptions;
+use super::lifecycle::{JournalOptions, Journaling};
 use super::release::{self, Generations};
 use super::ring_space::RingSpace;
 use super::watch::Watched;
-use crate::log::{LogDirectory, LogError};
+use crate::log::directory_io::DirectoryIo;
+use crate::log::flusher::Flusher;
+use crate::log::scheduling::Scheduling;
+use crate::log::space::space_monitor::DirectorySpace;
+use crate::log::{Journals, LogError, TailBudget};
 
 /// A ring that could not grow for lack of disk space tries again after this time.
 const GROWTH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The journal of one shard in one log directory.
 pub(in crate::log) struct Journal {
+    pub(super) directory: Rc<DirectoryIo>,
+    pub(super) space: Rc<DirectorySpace>,
+    pub(super) scheduling: Rc<Scheduling>,
+    pub(super) flusher: Rc<Flusher>,
+    pub(super) tail_budget: TailBudget,
+    pub(super) journals: Journals,
     pub(super) id: JournalId,
     pub(super) home: Rc<Home>,
     /// Indexed by [`Ring`].
@@ -50,7 +60,7 @@ pub(in crate::log) struct Journal {
 impl Journal {
     /// Creates the files. The shard has no others in this directory.
     pub(super) async fn create(
-        directory: &LogDirectory,
+        owner: &Journaling,
         home: Rc<Home>,
         options: JournalOptions,
     ) -> Result<Rc<Journal>, LogError> {
@@ -59,13 +69,14 @@ impl Journal {
             ring_size_max,
             is_cached,
         } = options;
+        let directory = &owner.directory;
         let disk = &home.disk;
         let reactor = directory.reactor();
         let [mapped_path, path] =
             Ring::ALL.map(|it| home.path.join(it.file_name(reactor.shard().0)));
         let id = JournalId(reactor.random().max(1));
-        let id = directory
-            .journals()
+        let id = owner
+            .journals
             .add_running(directory.path(), reactor.shard().0, id);
         let mut mapped = None;
         if is_cached {
@@ -90,6 +101,12 @@ impl Journal {
         let paths = is_cached.then_some(&mapped_path).into_iter().chain([&path]);
         let watched = Watched::new(disk, id, paths).await?;
         Ok(Rc::new(Journal {
+            directory: Rc::clone(directory),
+            space: Rc::clone(&owner.space),
+            scheduling: Rc::clone(&owner.scheduling),
+            flusher: Rc::clone(&owner.flusher),
+            tail_budget: owner.tail_budget.clone(),
+            journals: owner.journals.clone(),
             id,
             watched,
             home,
@@ -106,33 +123,32 @@ impl Journal {
     }
 
     /// Prepares the start of each ring, and starts the journal's tasks.
-    pub(super) async fn start(self: &Rc<Self>, directory: &LogDirectory) {
-        self.prepare_starts(directory).await;
-        let journals = directory.journals();
-        let reactor = directory.reactor();
-        journals.with(directory.path(), |it| {
+    pub(super) async fn start(self: &Rc<Self>) {
+        self.prepare_starts().await;
+        let reactor = self.directory.reactor();
+        self.journals.with(self.directory.path(), |it| {
             it.running.push(Arc::clone(&self.watched))
         });
-        let committing = commit::run(Rc::clone(self), directory.clone());
+        let committing = commit::run(Rc::clone(self));
         reactor.spawn(committing).detach();
-        let releasing = release::run(Rc::clone(self), directory.clone());
+        let releasing = release::run(Rc::clone(self));
         reactor.spawn(releasing).detach();
     }
 
     /// Prepares the first step of each empty ring, and tells the scheduler their size.
-    pub(super) async fn prepare_starts(&self, directory: &LogDirectory) {
-        directory.schedule(|it| it.set_journal(self.ring_size(), self.is_separate()));
+    pub(super) async fn prepare_starts(&self) {
+        self.scheduling
+            .schedule(|it| it.set_journal(self.ring_size(), self.is_separate()));
         if self.has_cached_ring() {
-            self.prepare(directory, Ring::Cached).await;
+            self.prepare(Ring::Cached).await;
         }
         self.spaces[Ring::Direct as usize].skip_allocated();
-        self.prepare(directory, Ring::Direct).await;
+        self.prepare(Ring::Direct).await;
     }
 
     /// Durably sets the rings' size and their starts.
     pub(super) async fn write_header(
         &self,
-        directory: &LogDirectory,
         ring_size: u64,
         starts: [u64; 2],
     ) -> Result<(), LogError> {
@@ -143,15 +159,15 @@ impl Journal {
             has_cached_ring: Some(self.has_cached_ring()),
         };
         let write = || {
-            let mut buffer = directory.write_buffer(JOURNAL_HEADER_SIZE);
+            let mut buffer = self.directory.write_buffer(JOURNAL_HEADER_SIZE);
             buffer.extend(&header.encode());
             self.file.write_at(buffer.finish(), 0, IoClass::Commit)
         };
-        let written = directory.serving_wait().retry(write).await;
+        let written = self.space.serving_wait().retry(write).await;
         written.map_err(|error| LogError::io(self.file.path(), error))?;
         let synced = self.file.sync_data().await;
         synced.map_err(|error| LogError::flush(self.file.path(), error))?;
-        directory.check_works()?;
+        self.directory.check_works()?;
         for (ring, start) in Ring::ALL.into_iter().zip(starts) {
             self.watched.reached(ring, start);
         }
@@ -183,12 +199,7 @@ impl Journal {
     }
 
     /// Returns the position for a batch's frame, if the ring has space for it now.
-    pub(super) fn take(
-        self: &Rc<Self>,
-        directory: &LogDirectory,
-        ring: Ring,
-        size: usize,
-    ) -> Option<u64> {
+    pub(super) fn take(self: &Rc<Self>, ring: Ring, size: usize) -> Option<u64> {
         let is_too_large = frame_size(size) as u64 > self.ring_size() / FRAME_DIVISOR;
         if is_too_large || self.growing_to.get().is_some() {
             return None;
@@ -198,45 +209,44 @@ impl Journal {
         if space.needs_preparing() {
             space.is_preparing.set(true);
             let journal = Rc::clone(self);
-            let directory = directory.clone();
-            let reactor = directory.reactor().clone();
             let preparing = async move {
-                if !journal.prepare(&directory, ring).await {
-                    directory.reactor().sleep(GROWTH_RETRY_INTERVAL).await;
+                if !journal.prepare(ring).await {
+                    let reactor = journal.directory.reactor();
+                    reactor.sleep(GROWTH_RETRY_INTERVAL).await;
                 }
                 journal.spaces[ring as usize].is_preparing.set(false);
                 journal.commits.progressed.notify_all();
             };
-            reactor.spawn(preparing).detach();
+            self.directory.reactor().spawn(preparing).detach();
         }
         position
     }
 
     /// Prepares the next step of a ring. Returns whether that succeeded.
-    async fn prepare(&self, directory: &LogDirectory, ring: Ring) -> bool {
+    async fn prepare(&self, ring: Ring) -> bool {
         let space = &self.spaces[ring as usize];
-        let Range { start, end } = space.next_range(directory.reactor().now());
+        let Range { start, end } = space.next_range(self.directory.reactor().now());
         let is_new = space.is_new(start);
-        let has_own_space = self.home.facts.directory.0 != directory.facts().directory.0;
+        let has_own_space = self.home.facts.directory.0 != self.directory.facts().directory.0;
         let claimed_size = if is_new && !has_own_space {
             end - start
         } else {
             0
         };
-        if directory.is_stopped() {
+        if self.directory.is_stopped() {
             return false;
         }
-        if claimed_size > 0 && !directory.space().claim_optional(claimed_size) {
+        if claimed_size > 0 && !self.space.share().claim_optional(claimed_size) {
             return false;
         }
         let (from, _) = ring.locate(start, space.size());
         let prepared = self
-            .prepare_range(directory, ring, from..from + end - start, is_new)
+            .prepare_range(ring, from..from + end - start, is_new)
             .await;
-        directory.space().settle(claimed_size);
+        self.space.share().settle(claimed_size);
         match &prepared {
             Ok(()) => {
-                space.extend(start..end, directory.reactor().now());
+                space.extend(start..end, self.directory.reactor().now());
                 // The direct ring needs nothing after its first lap.
                 if ring == Ring::Direct {
                     space.skip_allocated();
@@ -250,14 +260,13 @@ impl Journal {
                          until it has space");
                 }
             }
-            Err(error) => directory.fail(error),
+            Err(error) => self.directory.fail(error),
         }
         prepared.is_ok()
     }
 
     async fn prepare_range(
         &self,
-        directory: &LogDirectory,
         ring: Ring,
         range: Range<u64>,
         is_new: bool,
@@ -273,7 +282,7 @@ impl Journal {
         zeroed.await.map_err(|error| LogError::io(path, error))?;
         let synced = file.sync_data().await;
         synced.map_err(|error| LogError::flush(path, error))?;
-        if !directory.has_failed() {
+        if !self.directory.has_failed() {
             self.watched.grown_to(range.end);
         }
         Ok(())
@@ -282,14 +291,13 @@ impl Journal {
     /// Copies a batch into the cached ring. Returns whether it had space.
     pub(super) fn store(
         self: &Rc<Self>,
-        directory: &LogDirectory,
         partition: TopicIdPartition,
         [head, body]: [&Bytes; 2],
     ) -> Result<bool, LogError> {
         let Some(mapped) = &self.mapped else {
             return Ok(false);
         };
-        let Some(mut position) = self.take(directory, Ring::Cached, head.len() + body.len()) else {
+        let Some(mut position) = self.take(Ring::Cached, head.len() + body.len()) else {
             return Ok(false);
         };
         let header = frame_header(self.id.0, position, partition, [head, body]);

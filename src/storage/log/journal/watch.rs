@@ -14,9 +14,9 @@ use ringlog_formats::log_state::journal_link::JournalId;
 use ringlog_formats::log_state::ring_ends::{RING_ENDS_FILE, RingEnds};
 use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 
+use super::lifecycle::Journaling;
 use crate::log::log::LogInner;
-use crate::log::recovery::checkpoint;
-use crate::log::{Log, LogDirectory, LogError};
+use crate::log::{Log, LogError, checkpoint};
 
 /// Each iteration records all journals' ends, and checks one journal's files.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -88,14 +88,16 @@ struct Recorded {
     ends: Vec<RingEnds>,
 }
 
-impl LogDirectory {
+impl Journaling {
     /// Runs until the directory stops, or a journal loses a file. The caller must then let every
-    /// shard [abandon its journal](LogDirectory::abandon_journal), and fail the directory with the
+    /// shard [abandon its journal](Journaling::abandon), and fail the directory with the
     /// returned error. One shard calls it, once.
-    pub async fn watch_journals(&self) -> Option<LogError> {
-        let (reactor, mut recorded, mut index) = (self.reactor(), Recorded::default(), 0);
-        while !self.is_stopped() {
-            let running = self.journals().with(self.path(), |it| it.running.clone());
+    pub async fn watch(&self) -> Option<LogError> {
+        let (reactor, mut recorded, mut index) = (self.directory.reactor(), Recorded::default(), 0);
+        while !self.directory.is_stopped() {
+            let running = self
+                .journals
+                .with(self.directory.path(), |it| it.running.clone());
             if !running.is_empty() {
                 index = (index + 1) % running.len();
                 if let Some(error) = self.check_files(&running[index]).await {
@@ -106,7 +108,7 @@ impl LogDirectory {
                 Err(error) if error.is_no_space() || error.is_out_of_descriptors() => {
                     logging::debug!(%error, "failed to record the journals' ends; retrying");
                 }
-                Err(error) => self.fail(&error),
+                Err(error) => self.directory.fail(&error),
                 Ok(()) => {}
             }
             reactor.sleep(reactor.until_multiple_of(INTERVAL)).await;
@@ -115,20 +117,20 @@ impl LogDirectory {
     }
 
     async fn check_files(&self, journal: &Watched) -> Option<LogError> {
-        let home = self.journal_home().await.ok()?;
+        let home = self.folder().home().await.ok()?;
         let lost = journal.lost_file(&home.disk).await;
         // A clean shutdown removes the files.
-        let path = lost.filter(|_| !self.is_stopped())?;
-        if let Err(error) = self.current_space(self.disk()).await {
+        let path = lost.filter(|_| !self.directory.is_stopped())?;
+        if let Err(error) = self.directory.current_space(self.directory.disk()).await {
             // The segments are gone too, so nothing can be saved.
-            self.fail(&error);
+            self.directory.fail(&error);
             return None;
         }
         let text = format!(
             "this journal file was removed or replaced, or its disk was unmounted. The segments in \
              {} have all its records. Make sure that {} exists on the right disk, remove any \
              journal files that are left, and restart the broker",
-            self.path().display(),
+            self.directory.path().display(),
             home.path.display()
         );
         Some(LogError::io(path, Error::other(text)))
@@ -143,12 +145,13 @@ impl LogDirectory {
         if ends == recorded.ends {
             return Ok(());
         }
-        let _permit = self.journal_state().changing.acquire(1).await;
-        self.check_runs()?;
+        let _permit = self.changing.acquire(1).await;
+        self.directory.check_runs()?;
         // These writes must not hide a disk that completes no others.
-        let (disk, path) = (self.disk().unobserved(), self.path().join(RING_ENDS_FILE));
+        let disk = self.directory.disk().unobserved();
+        let path = self.directory.path().join(RING_ENDS_FILE);
         let failed = |error| LogError::io(&path, error);
-        let size = RingEnds::encoded_size(self.reactor().shard_count());
+        let size = RingEnds::encoded_size(self.directory.reactor().shard_count());
         let mut contents = RingEnds::encode_all(&ends);
         contents.resize(size.next_multiple_of(WRITE_UNIT), 0);
         if let Some(file) = &recorded.file {
@@ -170,11 +173,12 @@ impl LogDirectory {
     }
 
     /// Stops using this shard's journal, and waits until no open log depends on it.
-    pub async fn abandon_journal(&self) -> Result<(), LogError> {
-        self.journal_state().is_abandoned.set(true);
-        let start = |Log { inner }| self.reactor().spawn(async move { unlink(&inner).await });
+    pub async fn abandon(&self) -> Result<(), LogError> {
+        self.is_abandoned.set(true);
+        let reactor = self.directory.reactor();
+        let start = |Log { inner }| reactor.spawn(async move { unlink(&inner).await });
         let mut outcome = Ok(());
-        for task in Vec::from_iter(self.visit_logs().map(start)) {
+        for task in Vec::from_iter(self.open_logs.visit().map(start)) {
             outcome = outcome.and(match task.await {
                 Err(LogError::Closed) => Ok(()),
                 unlinked => unlinked,
@@ -187,7 +191,7 @@ impl LogDirectory {
 async fn unlink(log: &Rc<LogInner>) -> Result<(), LogError> {
     // A replay or a truncation ends first.
     let _rewinding = log.replication.rewinding.acquire(1).await;
-    let _permit = log.directory.journal_state().unlinking.acquire(1).await;
+    let _permit = log.directory.journaling().unlinking.acquire(1).await;
     log.flush_all().await?;
     log.checkpoint.link.end();
     checkpoint::make(log).await

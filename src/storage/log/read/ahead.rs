@@ -1,35 +1,25 @@
 //! Remembers where sequential readers continue, and reads their next bytes ahead, so that the disk
 //! works while a client receives its response.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use ringlog_base::batch::HEADER_SIZE;
 use ringlog_base::types::Offset;
-use ringlog_runtime::io::{IoClass, Semaphore, Task};
+use ringlog_runtime::io::{IoClass, Semaphore};
 
 use super::read_size;
-use super::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Source};
+use super::reader::{COLD_READ_SIZE_MIN, Source};
+use crate::log::COLD_READ_SIZE;
 use crate::log::segment::align_down;
+use crate::log::state::read_ahead::{Chunk, Chunks, ReadAhead};
 
 /// Sequential readers of one log whose position is remembered.
 const READER_COUNT_MAX: usize = 64;
 
 /// Chunks of one reader that are in flight at a time, so that other readers are not starved.
 const IN_FLIGHT_COUNT_MAX: usize = 2;
-
-/// A read that runs or has ended. It is empty once the memory has gone to another reader.
-pub(in crate::log) type AheadData = RefCell<Option<Task<std::io::Result<Bytes>>>>;
-
-/// Where a sequential reader continues.
-pub(in crate::log) struct ReadAhead {
-    pub(super) next_offset: Offset,
-    pub(super) segment_base_offset: Offset,
-    pub(super) position: u64,
-    pub(super) chunks: Chunks,
-}
 
 impl ReadAhead {
     /// Removes and returns the reader that continues at the request's offset.
@@ -43,19 +33,6 @@ impl ReadAhead {
         let is_it = |it: &mut ReadAhead| (it.segment_base_offset, it.next_offset) == wanted;
         readers.extract_if(.., is_it).next()
     }
-}
-
-struct Chunk {
-    position: u64,
-    /// Where the next chunk begins, if the index has that position.
-    end: Option<u64>,
-    data: Rc<AheadData>,
-}
-
-/// The consecutive parts of a segment that are read ahead for one reader.
-pub(super) struct Chunks {
-    queue: VecDeque<Chunk>,
-    in_flight: Semaphore,
 }
 
 impl Chunks {

@@ -15,14 +15,14 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
 
 use super::{reader, sealed_index};
-use crate::log::LogError;
 use crate::log::index::cache::{Block, FileFacts};
 use crate::log::index::entries::{
     BLOCK_LENGTH, Entry, IndexStart, IndexedTime, SegmentIndex, before_last_block,
 };
 use crate::log::index::files::{FILE_SIZE_MAX, read_entries};
 use crate::log::log::LogInner;
-use crate::log::segment::{Segment, segment_path};
+use crate::log::segment::Segment;
+use crate::log::{LogError, segment_path};
 
 const MISSING: &str = "the index file is missing";
 const NOT_INCREASING: &str = "index entries are not increasing";
@@ -129,7 +129,7 @@ async fn search<E: Entry>(
     // Other searches could evict these blocks as fast as this one reads them.
     let mut own: Vec<((u64, usize), Block<E>)> = Vec::new();
     loop {
-        let id = cache.facts_of(segment).id;
+        let id = cache.facts_of(&segment.index_facts).id;
         let get = |number| {
             let kept = own.iter().find(|it| it.0 == (id, number));
             cache

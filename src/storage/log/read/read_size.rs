@@ -9,14 +9,13 @@ use std::rc::Rc;
 use ringlog_base::batch::HEADER_SIZE;
 use ringlog_formats::log_state::OffsetIndexEntry;
 
-use super::cold_reads::AHEAD_SIZE_MAX;
 use super::index_search::{self, search_cached, up_to_offset, up_to_position};
-use super::read_types::{ReadEstimate, ReadRequest};
-use super::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN};
-use crate::log::Log;
+use super::reader::COLD_READ_SIZE_MIN;
 use crate::log::index::entries::IndexStart;
 use crate::log::log::LogInner;
+use crate::log::read_caches::cold_reads::AHEAD_SIZE_MAX;
 use crate::log::segment::Segment;
+use crate::log::{COLD_READ_SIZE, Log, ReadEstimate, ReadRequest};
 
 const SIZE_MAX: u64 = COLD_READ_SIZE as u64;
 

@@ -16,18 +16,16 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::OffsetIndexEntry;
 use ringlog_runtime::io::{File, IoClass, OpenOptions, Permit, Semaphore};
 
-use super::ahead::{Chunks, ReadAhead};
 use super::continuity::Continuity;
-use super::read_types::{DirectMode, ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 use super::{history, index_search, read_size};
 use crate::log::index::entries::IndexStart;
 use crate::log::log::LogInner;
-use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::{Landmark, Log, LogError};
-
-/// Bytes that [`Log::read_cold`](crate::log::Log::read_cold) returns at most, unless the first
-/// batch is larger.
-pub const COLD_READ_SIZE: usize = 1 << 20;
+use crate::log::segment::Segment;
+use crate::log::state::read_ahead::{Chunks, ReadAhead};
+use crate::log::{
+    COLD_READ_SIZE, DirectMode, Landmark, Log, LogError, ReadBatches, ReadOutcome, ReadRequest,
+    ReadSource, extension, segment_path,
+};
 
 /// The smallest read while searching for a batch. The returned batches keep the whole buffer alive.
 pub const COLD_READ_SIZE_MIN: usize = 128 << 10;
@@ -42,7 +40,7 @@ pub const FILL_TIME_MAX: Duration = Duration::from_millis(250);
 /// Wrong index entries in a row that a read passes one by one. Further steps double in length.
 const MISLEADING_ENTRIES_MAX: usize = 8;
 
-/// See [`Log::read`](crate::log::Log::read).
+/// See [`Log::read`].
 pub(in crate::log) fn read(
     log: &LogInner,
     request: &ReadRequest,
@@ -115,7 +113,7 @@ impl<'a> Turn<'a> {
     }
 }
 
-/// See [`Log::read_cold`](crate::log::Log::read_cold).
+/// See [`Log::read_cold`].
 pub(in crate::log) async fn read_cold(
     log: &Rc<LogInner>,
     request: ReadRequest,
@@ -135,6 +133,46 @@ impl Log {
         turn: &mut Turn<'_>,
     ) -> Result<(ReadBatches, u64), LogError> {
         read_direct(&self.inner, request, mode, turn).await
+    }
+
+    /// Reads what is in memory, without waiting.
+    pub fn read(&self, request: ReadRequest) -> Result<ReadOutcome, LogError> {
+        self.read_taking(request, usize::MAX)
+    }
+
+    /// Like [`Log::read`], but returns the bytes of whole batches only up to `taken_size_max`. The
+    /// other batches are only measured, and pin no memory. They can be read later, unless the log
+    /// is truncated in between.
+    pub fn read_taking(
+        &self,
+        request: ReadRequest,
+        taken_size_max: usize,
+    ) -> Result<ReadOutcome, LogError> {
+        read(&self.inner, &request, taken_size_max)
+    }
+
+    /// Reads from memory, or from disk if necessary.
+    pub async fn read_cold(&self, request: ReadRequest) -> Result<ReadBatches, LogError> {
+        read_cold(&self.inner, request).await
+    }
+
+    /// Waits until the directory's budget for client reads has the bytes that the request reads at
+    /// once. Dropping the future cancels the wait.
+    pub async fn cold_turn(&self, request: &ReadRequest) -> Turn<'_> {
+        Turn::begin(self.inner.directory.cold_reads().turns(), request).await
+    }
+
+    /// Like [`Log::read_cold`], with the bytes that `turn` has reserved. It waits for more if the
+    /// first batch is larger. They stay reserved until the permit is dropped.
+    ///
+    /// **Invariant:** the future is never dropped early, as the disk may still write to its memory.
+    pub async fn read_cold_in_turn(
+        &self,
+        request: ReadRequest,
+        mut turn: Turn<'_>,
+    ) -> Result<(ReadBatches, Option<Permit>), LogError> {
+        let read = self.read_direct(request, DirectMode::Once, &mut turn);
+        Ok((read.await?.0, turn.permit))
     }
 }
 

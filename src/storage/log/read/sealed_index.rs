@@ -9,14 +9,13 @@ use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::LogState;
 
-use super::read_types::{DirectMode, ReadRequest};
 use super::reader::{self, Turn};
-use crate::log::LogError;
 use crate::log::index::entries::{IndexedTime, SegmentIndex};
 use crate::log::index::files::IndexFiles;
 use crate::log::log::LogInner;
 use crate::log::replay::batches::SegmentScan;
-use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::segment::Segment;
+use crate::log::{DirectMode, LogError, ReadRequest, extension, segment_path};
 
 /// Returns whether the batch at the indexed offset has the indexed timestamp. A corrupt batch does
 /// not contradict the index.
@@ -93,7 +92,7 @@ pub(in crate::log) async fn make_anew(
     log.check_readable()?;
     reader::check_in_use(segment, &path)?;
     // Deletions need the last free blocks more than this index does.
-    let mut is_written = !log.directory.is_low_on_space();
+    let mut is_written = !log.directory.space().is_low();
     if is_written && let Err(error) = files.write(log.directory.disk(), &log.path).await {
         log.directory.fail_if_flush(&error);
         logging::warn!(%error, "failed to write a rebuilt index");
@@ -101,7 +100,7 @@ pub(in crate::log) async fn make_anew(
     }
     // Without files, it is rebuilt again when a block has left the cache.
     let block_count_max = if is_written { 1 } else { usize::MAX };
-    (log.directory.index_cache()).adopt(segment, &index, block_count_max);
+    (log.directory.index_cache()).adopt(&segment.index_facts, &index, block_count_max);
     // A truncation may have made it active again.
     if segment.is_sealed() {
         segment.remember_max_timestamp(&index);

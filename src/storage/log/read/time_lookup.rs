@@ -10,13 +10,12 @@ use ringlog_base::batch::{
 use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::TimeIndexEntry;
 
-use super::read_types::{ReadRequest, TimestampOffset};
 use super::reader::read_cold;
 use super::{index_search, sealed_index};
-use crate::log::LogError;
 use crate::log::index::entries::{IndexedTime, NO_TIMESTAMP};
 use crate::log::log::LogInner;
-use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::segment::Segment;
+use crate::log::{Log, LogError, ReadRequest, TimestampOffset, extension, segment_path};
 
 /// Bytes read at a time while looking for a record.
 const LOOKUP_READ_SIZE: usize = 128 << 10;
@@ -27,7 +26,7 @@ const INLINE_SEARCH_SIZE_MAX: usize = 1 << 20;
 const WRONG_TIME: &str = "a time index entry does not match its batch";
 const MISSING_TIMES: &str = "the last time index entries are missing";
 
-/// See [`Log::offset_for_timestamp`](crate::log::Log::offset_for_timestamp). Like Kafka, it uses
+/// See [`Log::offset_for_timestamp`]. Like Kafka, it uses
 /// the time index to find a batch whose largest timestamp is late enough, then checks each record.
 pub(in crate::log) async fn offset_for_timestamp(
     log: &Rc<LogInner>,
@@ -85,7 +84,7 @@ async fn search_start(
     Ok(segment.base_offset)
 }
 
-/// See [`Log::max_timestamp`](crate::log::Log::max_timestamp).
+/// See [`Log::max_timestamp`].
 pub(in crate::log) async fn max_timestamp(
     log: &Rc<LogInner>,
     end_bound: Offset,
@@ -423,5 +422,27 @@ fn found(batch: &BatchView<'_>, record: &Record<'_>) -> TimestampOffset {
         timestamp: record.timestamp,
         offset: record.offset,
         leader_epoch: batch.partition_leader_epoch,
+    }
+}
+
+impl Log {
+    /// The first record below `end_bound` that is not earlier than `timestamp`.
+    pub async fn offset_for_timestamp(
+        &self,
+        timestamp: Timestamp,
+        end_bound: Offset,
+    ) -> Result<Option<TimestampOffset>, LogError> {
+        let _read = self.inner.directory.cold_reads().begin();
+        offset_for_timestamp(&self.inner, timestamp, end_bound).await
+    }
+
+    /// The record below `end_bound` with the largest timestamp, the first of several (ListOffsets
+    /// -3, KIP-734).
+    pub async fn max_timestamp(
+        &self,
+        end_bound: Offset,
+    ) -> Result<Option<TimestampOffset>, LogError> {
+        let _read = self.inner.directory.cold_reads().begin();
+        max_timestamp(&self.inner, end_bound).await
     }
 }

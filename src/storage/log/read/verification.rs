@@ -20,13 +20,11 @@ use ringlog_formats::log_state::BatchDigest;
 use ringlog_runtime::io::{File, IoClass};
 
 use super::continuity::Continuity;
-use super::index_search;
-use super::reader;
-use super::time_lookup;
+use super::{index_search, reader, time_lookup};
 use crate::log::index::entries::{IndexStart, NO_TIMESTAMP};
 use crate::log::log::LogInner;
-use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::{Log, LogError};
+use crate::log::segment::Segment;
+use crate::log::{Log, LogError, extension, segment_path};
 
 /// The size of one read, unless a batch is larger. It is small, so as not to delay a flush.
 const READ_SIZE: u64 = 128 << 10;
@@ -105,6 +103,12 @@ impl Log {
     /// Verifies the next part of one segment, without pausing, and advances the cursor.
     pub async fn verify_step(&self, cursor: &mut VerifyCursor, pace: VerifyPace) -> VerifyStep {
         step(&self.inner, cursor, pace).await
+    }
+
+    /// Verifies all sealed segments, no faster than `pace` allows. Each corruption is logged and
+    /// counted once. An error means that the segments could not be read.
+    pub async fn verify(&self, pace: VerifyPace) -> Result<(), LogError> {
+        verify(&self.inner, pace).await
     }
 }
 

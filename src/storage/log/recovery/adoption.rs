@@ -17,14 +17,14 @@ use ringlog_formats::log_state::{
 };
 use ringlog_runtime::io::{File, IoClass, OpenOptions, Reactor};
 
-use super::checkpoint::{CHECKPOINT_FILE, file_contents};
 use super::remainder::MAGIC_END;
-use crate::log::LogError;
+use crate::log::checkpoint::file_contents;
 use crate::log::index::entries::{NO_TIMESTAMP, SegmentIndex};
-use crate::log::open::PARTITION_METADATA;
 use crate::log::replay::batches::SegmentScan;
-use crate::log::segment::{extension, parse_segment_name, segment_path};
-use crate::log::stop::LEADER_EPOCH_CHECKPOINT;
+use crate::log::{
+    CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, LogError, PARTITION_METADATA, extension,
+    parse_segment_name, segment_path,
+};
 
 /// Largest index, snapshot or small file that is read.
 const FILE_SIZE_MAX: usize = 256 << 20;

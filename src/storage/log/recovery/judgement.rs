@@ -64,7 +64,7 @@ impl<'a> Judgement<'a> {
         )
     }
 
-    pub(super) fn within(
+    pub(in crate::log) fn within(
         unflushed: Unflushed,
         path: &'a Path,
         stop: &'a ScanStop,

@@ -5,12 +5,10 @@ use std::path::Path;
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{AbortedTransaction, LogState};
 
-use super::checkpoint::CHECKPOINT_FILE;
-use super::open_error::OpenError;
-use crate::log::LogError;
 use crate::log::index::entries::SegmentIndex;
 use crate::log::replay::batches::ScanStop;
 use crate::log::replay::mixed::MixedCheck;
+use crate::log::{CHECKPOINT_FILE, LogError, OpenError};
 
 /// The scan's position, and the limits of truncation.
 pub(in crate::log) struct Scan {

@@ -14,19 +14,21 @@ use std::rc::Rc;
 
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
 use ringlog_base::types::{Offset, ProducerId};
-use ringlog_formats::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
+use ringlog_formats::log_state::{
+    LogState, OffsetIndexEntry, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX,
+};
 use ringlog_runtime::io::{File, IoClass, OpenOptions};
 
 use super::truncation::Cut;
-use crate::log::LogError;
-use crate::log::aborts::aborted::{self, AbortIndex};
+use crate::log::abort_index::AbortIndex;
+use crate::log::aborts::aborted;
 use crate::log::index::entries::{IndexStart, NO_TIMESTAMP, SegmentIndex};
 use crate::log::log::LogInner;
 use crate::log::read::index_search::{self, Neighbours};
 use crate::log::read::sealed_index;
 use crate::log::replay::batches::SegmentScan;
-use crate::log::segment::{Segment, align_down, extension, segment_path};
-use ringlog_formats::log_state::OffsetIndexEntry;
+use crate::log::segment::{Segment, align_down};
+use crate::log::{LogError, extension, segment_path};
 
 /// The first stretch that is replayed. Each further one is four times as long.
 const STRETCH_SIZE_MIN: u64 = 64 << 10;

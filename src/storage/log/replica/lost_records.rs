@@ -8,10 +8,9 @@ use std::path::PathBuf;
 use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::{LeaderEpoch, Offset, TopicId};
 
-use super::quarantine::identified_name;
+use crate::log::names::identified_name;
 use crate::log::read::reader::read_cold;
-use crate::log::segment::{extension, segment_path};
-use crate::log::{Log, LogError, ReadRequest};
+use crate::log::{Log, LogError, ReadRequest, extension, segment_path};
 
 /// The size of one file, unless a single batch is larger.
 const FILE_SIZE_MAX: usize = 4 << 20;
@@ -21,11 +20,20 @@ impl Log {
     pub async fn stop_and_keep(&self) -> Result<(), LogError> {
         let directory = &self.inner.directory;
         let is_empty = self.state().log_end_offset == 0;
-        if is_empty && directory.save_unserved(self.partition()).await.is_ok() {
+        if is_empty
+            && directory
+                .partitions()
+                .save_unserved(self.partition())
+                .await
+                .is_ok()
+        {
             return self.delete().await;
         }
         self.stop().await?;
-        directory.keep_unassigned(self.partition()).await
+        directory
+            .partitions()
+            .keep_unassigned(self.partition())
+            .await
     }
 
     /// Durably copies the batches from the one that contains `start` up to the log's end or its
@@ -47,7 +55,7 @@ impl Log {
         disk.create_dir(&copy)
             .await
             .map_err(|error| LogError::io(&copy, error))?;
-        directory.sync_names().await?;
+        directory.partitions().sync_names().await?;
         let mut request = ReadRequest {
             offset: start.max(self.state().log_start_offset),
             size_max: FILE_SIZE_MAX,
@@ -67,7 +75,7 @@ impl Log {
                 break;
             };
             let path = segment_path(&copy, first.base_offset, extension::LOG);
-            let written = directory.space_wait().write_file(&path, &bytes).await;
+            let written = directory.space().wait().write_file(&path, &bytes).await;
             written.inspect_err(|error| directory.fail_if_flush(error))?;
             request.offset = read.next_offset;
         }

@@ -6,7 +6,6 @@
 //! and a leader epoch only if the checkpoint has no higher one. Both checkpoint slots are therefore
 //! updated before such a batch is written.
 
-use std::cell::Cell;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -16,15 +15,12 @@ use ringlog_base::batch::{
 };
 use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
 use ringlog_formats::log_state::ProducerReset;
-use ringlog_runtime::io::Semaphore;
 
 use crate::log::log::LogInner;
-use crate::log::recovery::checkpoint;
 use crate::log::replay::mixed::can_tear_into_gap;
-use crate::log::segment::extension;
 use crate::log::write::roll::{self, RELATIVE_OFFSET_MAX};
 use crate::log::write::transactional;
-use crate::log::{AppendPlan, BorrowedBatch, Log, LogError, replay_with_aborts};
+use crate::log::{AppendPlan, BorrowedBatch, Log, LogError, checkpoint, replay_with_aborts};
 
 /// The most offsets that one call may advance. Each 2^31 of a gap cost a segment.
 const SPAN_MAX: i64 = 1 << 41;
@@ -50,62 +46,6 @@ pub enum ReplicateError {
     Changed,
     #[error(transparent)]
     Log(#[from] LogError),
-}
-
-/// The replication state of an open log.
-pub(in crate::log) struct ReplicationState {
-    /// Held by a truncation or a restart. A stop or a deletion waits for it.
-    pub(in crate::log) rewinding: Semaphore,
-    /// `None` until the shard sets one, which a single node never does.
-    pub(in crate::log) high_watermark: Cell<Option<Offset>>,
-    pub(in crate::log) checkpointed_high_watermark: Cell<Offset>,
-    pub(in crate::log) has_corruption: Cell<bool>,
-    pub(in crate::log) caches_tail: Cell<bool>,
-    /// The log is being copied to another log directory.
-    pub(in crate::log) is_copied: Cell<bool>,
-    /// The lowest end offset after a truncation that the copy has yet to follow.
-    pub(in crate::log) lowest_cut: Cell<Option<Offset>>,
-    pub(in crate::log) producer_reset: Cell<Option<ProducerReset>>,
-    /// The appended bytes up to the last batch that the ISR had before this log.
-    pub(in crate::log) catch_up_bytes: Cell<u64>,
-}
-
-impl Default for ReplicationState {
-    fn default() -> ReplicationState {
-        ReplicationState {
-            rewinding: Semaphore::new(1),
-            high_watermark: Cell::new(None),
-            checkpointed_high_watermark: Cell::new(0),
-            has_corruption: Cell::new(false),
-            caches_tail: Cell::new(true),
-            is_copied: Cell::new(false),
-            lowest_cut: Cell::new(None),
-            producer_reset: Cell::new(None),
-            catch_up_bytes: Cell::new(0),
-        }
-    }
-}
-
-impl ReplicationState {
-    /// Records the log's new end.
-    pub(in crate::log) fn truncated_to(&self, end: Offset) {
-        self.lowest_cut
-            .update(|it| Some(it.map_or(end, |it| it.min(end))));
-        self.high_watermark.update(|it| it.map(|it| it.min(end)));
-        self.checkpointed_high_watermark.update(|it| it.min(end));
-    }
-}
-
-impl LogInner {
-    /// Logs and counts corruption. A corrupt index is rebuilt, so only segments mark the log.
-    pub(in crate::log) fn note_corruption(&self, error: &LogError) {
-        if let LogError::Corrupt { path, .. } = error
-            && path.extension() == Some(extension::LOG.as_ref())
-        {
-            self.replication.has_corruption.set(true);
-        }
-        self.directory.note_corruption(error);
-    }
 }
 
 /// The whole batches of a response, after validation.
@@ -293,6 +233,25 @@ impl Log {
     /// Returns whether a read, the cleaner or verification has found a corrupt batch.
     pub fn has_corruption(&self) -> bool {
         self.inner.replication.has_corruption.get()
+    }
+
+    /// Sets the high watermark for the next `replication-offset-checkpoint`.
+    pub fn set_high_watermark(&self, offset: Offset) {
+        if self.inner.replication.high_watermark.replace(Some(offset)) != Some(offset) {
+            self.inner
+                .directory
+                .offset_files()
+                .high_watermarks()
+                .mark_changed();
+        }
+    }
+
+    /// Returns the high watermark that was checkpointed when the log was opened, within the log's
+    /// current range. That is the log start offset if none was.
+    pub fn checkpointed_high_watermark(&self) -> Offset {
+        let state = self.inner.state.borrow();
+        let checkpointed = self.inner.replication.checkpointed_high_watermark.get();
+        checkpointed.clamp(state.log_start_offset, state.log_end_offset)
     }
 }
 

@@ -15,12 +15,14 @@ use ringlog_formats::log_state::{LogState, ProducerState, RecoveryCheckpoint, SN
 use super::truncation::{self, Cut};
 use crate::log::index::entries::SegmentIndex;
 use crate::log::log::LogInner;
-use crate::log::recovery::checkpoint::{self, CHECKPOINT_FILE};
 use crate::log::removal::Target;
 use crate::log::retention::log_start;
-use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
+use crate::log::segment::Segment;
 use crate::log::segment_files::remove_files;
-use crate::log::{LEADER_EPOCH_CHECKPOINT, Log, LogConfig, LogDirectory, LogError};
+use crate::log::{
+    CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, Log, LogConfig, LogDirectory, LogError, checkpoint,
+    extension, parse_segment_name, segment_path,
+};
 
 impl Log {
     /// Drops all records, producers and epochs. The log then starts and ends at `offset`, durably.
@@ -54,7 +56,7 @@ async fn restart(
     producers: ProducerState,
 ) -> Result<(), LogError> {
     if producers.may_have_transactions_from(0) {
-        log.directory.allow_transactions().await?;
+        log.directory.format().allow_transactions().await?;
     }
     let _paused = truncation::pause(log).await?;
     let _names = log.names.acquire(1).await;
@@ -78,6 +80,7 @@ async fn restart(
     log.directory.removals().forget_below(&log.path);
     let retired = Target::Files(complete(&log.directory, &log.path, &empty).await?);
     log.directory
+        .removals()
         .remove_later(config.file_delete_delay, retired, dropped);
     let open = async |path: PathBuf| {
         let options = log.directory.locked_for_writing(false);
@@ -181,17 +184,25 @@ async fn complete(
     remove_files(disk, log_path, vec![log_path.join(LEADER_EPOCH_CHECKPOINT)]).await?;
     let path = segment_path(log_path, offset, extension::LOG);
     let create = || disk.open(&path, directory.locked_for_writing(true));
-    let created = directory.space_wait().retry(create).await;
+    let created = directory.space().wait().retry(create).await;
     created.map_err(|error| LogError::io(&path, error))?;
     if let Some(snapshot) = snapshot_of(&empty.state.producers) {
         // A truncation goes back to it.
         let path = segment_path(log_path, offset, extension::SNAPSHOT);
-        directory.space_wait().write_file(&path, &snapshot).await?;
+        directory
+            .space()
+            .wait()
+            .write_file(&path, &snapshot)
+            .await?;
     }
     // This write syncs the directory, which also persists the segment's name.
     let (contents, _) = checkpoint::file_contents(&empty.encode());
     let path = log_path.join(CHECKPOINT_FILE);
-    directory.space_wait().write_file(&path, &contents).await?;
+    directory
+        .space()
+        .wait()
+        .write_file(&path, &contents)
+        .await?;
     let marker = segment_path(log_path, offset, extension::RESTART);
     remove_files(disk, log_path, vec![marker]).await?;
     directory.check_works()?;

@@ -19,13 +19,14 @@ use ringlog_runtime::io::{Boxed, File, IoClass, Permit, WRITE_UNIT};
 use super::cut_search::find_cut;
 use crate::log::index::entries::SegmentIndex;
 use crate::log::log::LogInner;
-use crate::log::recovery::checkpoint;
 use crate::log::recovery::cut::cut_file;
 use crate::log::replay::mixed::may_have_tearable_gap;
-use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
+use crate::log::segment::Segment;
 use crate::log::segment_files::remove_files;
 use crate::log::write::roll;
-use crate::log::{BrokenRule, LogError, stop, zero_copy};
+use crate::log::{
+    BrokenRule, Log, LogError, checkpoint, extension, parse_segment_name, segment_path, stop,
+};
 
 /// The extension of a copy that is not complete yet. Recovery removes files that end in `deleted`.
 const COPY_EXTENSION: &str = "copy.deleted";
@@ -51,7 +52,7 @@ pub(in crate::log) struct Paused {
     sealing: Permit,
 }
 
-/// See [`Log::truncate_to`](crate::log::Log::truncate_to).
+/// See [`Log::truncate_to`].
 pub(in crate::log) async fn truncate_to(
     log: &Rc<LogInner>,
     offset: Offset,
@@ -83,7 +84,7 @@ pub(in crate::log) fn out_of_range(log: &LogInner, offset: Offset) -> LogError {
 pub(in crate::log) async fn pause(log: &Rc<LogInner>) -> Result<Paused, LogError> {
     let _cleaning = log.cleaner.pause().await;
     log.flush_all().await?;
-    log.directory.release_frames(log.key()).await?;
+    log.directory.journaling().release_frames(log.key()).await?;
     stop::end_rolls(log).await?;
     let running = log.checkpoint.pause().await;
     let sealing = log.sealing.acquire(1).await;
@@ -120,7 +121,7 @@ fn truncate(log: &Rc<LogInner>, offset: Offset) -> Boxed<'_, Result<Offset, LogE
         let (dropped, file) = take_back(log, cut, active.base_offset);
         for segment in &dropped {
             segment.unread().await;
-            zero_copy::revoke(segment).await;
+            segment.revoke_reads().await;
         }
         remove_behind(log, &dropped, end).await?;
         // Torn zeros could move a batch into such a gap.
@@ -147,8 +148,8 @@ async fn settle(log: &LogInner) -> Result<(), LogError> {
         progressed.await;
     }
     let active = Rc::clone(log.core.borrow().active());
-    active.prepared(log).await?;
-    log.directory.keep_ahead(&active, 0);
+    active.prepared(&log.directory).await?;
+    log.directory.ahead_budget().keep(&active, 0);
     Ok(())
 }
 
@@ -173,7 +174,10 @@ pub(in crate::log) fn take_back(
     drop(core);
     log.state.replace(cut.state);
     log.replication.truncated_to(end);
-    log.directory.high_watermark_file().mark_changed();
+    log.directory
+        .offset_files()
+        .high_watermarks()
+        .mark_changed();
     log.cleaner.truncated();
     log.generation.update(|generation| generation + 1);
     log.read_ahead.borrow_mut().clear();
@@ -289,4 +293,15 @@ async fn replace_with_prefix(
     synced.map_err(|error| LogError::flush(&log.path, error))?;
     let opened = disk.open(&path, log.directory.locked_for_writing(false));
     opened.await.map_err(|error| LogError::io(&path, error))
+}
+
+impl Log {
+    /// Removes the batch that contains `offset` and all later batches. Returns the new log end,
+    /// which is durable, or [`LogError::OffsetOutOfRange`] below the log start offset.
+    ///
+    /// Nothing may be appended until it returns. The remaining batches stay readable, and retries
+    /// of them are still recognized.
+    pub async fn truncate_to(&self, offset: Offset) -> Result<Offset, LogError> {
+        truncate_to(&self.inner, offset).await
+    }
 }

@@ -14,6 +14,7 @@
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::Duration;
 
 use ringlog_base::types::{ClockReading, Offset, Timestamp};
 
@@ -21,11 +22,12 @@ use crate::log::log::LogInner;
 use crate::log::read::history;
 use crate::log::read::reader::read_cold;
 use crate::log::read::time_lookup::{segment_max_timestamp, sure_max_timestamp};
-use crate::log::recovery::{checkpoint, truncated};
 use crate::log::removal::Target;
-use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::segment::Segment;
 use crate::log::write::roll;
-use crate::log::{BrokenRule, LogDirectory, LogError, ReadRequest};
+use crate::log::{
+    BrokenRule, Log, LogDirectory, LogError, ReadRequest, checkpoint, extension, segment_path,
+};
 
 /// Segments whose files are renamed in one call.
 const RENAMED_TOGETHER_MAX: usize = 16;
@@ -67,7 +69,7 @@ impl FutureSegment {
     }
 }
 
-/// See [`Log::expiry`](crate::log::Log::expiry).
+/// See [`Log::expiry`].
 pub(in crate::log) async fn expiry(
     log: &Rc<LogInner>,
     high_watermark: Offset,
@@ -103,7 +105,7 @@ async fn prepare_removal(
     segments: &[Bounded],
     mut count: usize,
 ) -> Result<Option<Offset>, LogError> {
-    if log.directory.is_low_on_space() && log.core.borrow().segments.len() > 1 {
+    if log.directory.space().is_low() && log.core.borrow().segments.len() > 1 {
         // Rolling needs space, so the active segment waits until the older ones are gone.
         count = count.min(segments.len() - 1);
     }
@@ -171,7 +173,7 @@ fn count_too_much(limits: Limits, segments: &[Bounded], high_watermark: Offset) 
 fn count_deleted(log: &LogInner, segments: &[Bounded], high_watermark: Offset) -> usize {
     let start = log.state.borrow().log_start_offset;
     let is_deleted = |first: &Bounded| first.1 <= start && is_deletable(first, high_watermark);
-    usize::from(log.directory.is_low_on_space() && segments.first().is_some_and(is_deleted))
+    usize::from(log.directory.space().is_low() && segments.first().is_some_and(is_deleted))
 }
 
 /// Counts the leading segments that are too old, and returns the next one if it is in the future.
@@ -241,7 +243,7 @@ async fn check_end(log: &Rc<LogInner>, (segment, end): &Bounded) -> Result<(), L
     let _names = log.names.acquire(1).await;
     log.check_open()?;
     let path = segment_path(&log.path, *end, extension::MISSING);
-    match log.directory.space_wait().write_file(&path, &[]).await {
+    match log.directory.space().wait().write_file(&path, &[]).await {
         // Retention is what frees space.
         Err(error) if error.is_no_space() => Ok(()),
         written => written.inspect_err(|error| log.directory.fail_if_flush(error)),
@@ -262,7 +264,7 @@ pub(super) fn latest_time(
     }
 }
 
-/// See [`Log::raise_log_start`](crate::log::Log::raise_log_start).
+/// See [`Log::raise_log_start`].
 pub(in crate::log) async fn raise_log_start(
     log: &Rc<LogInner>,
     offset: Offset,
@@ -283,7 +285,7 @@ pub(in crate::log) async fn raise_log_start(
     Ok(moved)
 }
 
-/// See [`Log::drop_old_segments`](crate::log::Log::drop_old_segments).
+/// See [`Log::drop_old_segments`].
 pub(in crate::log) async fn drop_old_segments(
     log: &Rc<LogInner>,
     below: Offset,
@@ -294,7 +296,7 @@ pub(in crate::log) async fn drop_old_segments(
         // The truncation may read these segments, and point its checkpoint at them.
         return Ok(0);
     }
-    truncated::remove_expired(log);
+    remove_truncated(log);
     let dropped = take_out(log, below);
     history::retire(log, &dropped, extension::DELETED);
     let delay = log.config.borrow().file_delete_delay;
@@ -303,6 +305,7 @@ pub(in crate::log) async fn drop_old_segments(
     for (segment, files) in dropped.iter().zip(renamed) {
         let segments = vec![Rc::clone(segment)];
         log.directory
+            .removals()
             .remove_later(delay, Target::Files(files), segments);
     }
     if let Some(last) = dropped.last() {
@@ -347,7 +350,7 @@ pub(in crate::log) async fn rename_each(
     names: &[(PathBuf, PathBuf)],
 ) -> Vec<std::io::Result<()>> {
     let disk = directory.disk();
-    let mut wait = directory.space_wait();
+    let mut wait = directory.space().wait();
     let mut outcomes = disk.rename_each(names.to_vec()).await;
     while let Some(Err(error)) = outcomes.last()
         && wait.should_retry(error).await
@@ -396,4 +399,40 @@ pub(in crate::log) async fn rename_files(
         }
     }
     Ok(renamed)
+}
+
+/// Removes the copies of truncated batches that the log start offset has passed.
+fn remove_truncated(log: &LogInner) {
+    let start = log.state.borrow().log_start_offset;
+    let paths = log.truncated.borrow_mut().take_expired(&log.path, start);
+    if !paths.is_empty() {
+        log.directory
+            .removals()
+            .remove_later(Duration::ZERO, Target::Files(paths), Vec::new());
+    }
+}
+
+impl Log {
+    /// Returns what the log's retention settings remove, without moving the start. It rolls the
+    /// active segment if that has expired too. Without `now`, only the size limit applies.
+    pub async fn expiry(
+        &self,
+        high_watermark: Offset,
+        now: Option<Timestamp>,
+    ) -> Result<Expiry, LogError> {
+        expiry(&self.inner, high_watermark, now).await
+    }
+
+    /// Raises the log start offset to `offset`, but not above the log end, and returns whether it
+    /// rose. On return it is durable, and reads below it are rejected.
+    pub async fn raise_log_start(&self, offset: Offset) -> Result<bool, LogError> {
+        raise_log_start(&self.inner, offset).await
+    }
+
+    /// Deletes the segments that lie wholly below both `below` and the durable log start offset,
+    /// and returns their number. Their files are renamed to `.deleted`, and removed after
+    /// `file.delete.delay.ms`. Reads in progress can finish.
+    pub async fn drop_old_segments(&self, below: Offset) -> Result<usize, LogError> {
+        drop_old_segments(&self.inner, below).await
+    }
 }

@@ -13,7 +13,8 @@ impl Log {
         log.check_open()?;
         let written = log
             .directory
-            .space_wait()
+            .space()
+            .wait()
             .write_file(&log.path.join(name), bytes)
             .await;
         written.inspect_err(|error| log.directory.fail_if_flush(error))?;

@@ -7,9 +7,8 @@ use ringlog_formats::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 
 use super::log_start;
 use crate::log::read::time_lookup::sure_max_timestamp;
-use crate::log::segment::{extension, segment_path};
 use crate::log::write::roll;
-use crate::log::{Expiry, Log, LogError};
+use crate::log::{Expiry, Log, LogError, extension, segment_path};
 
 /// A file in the directory of a partition that has had a manifest in the store.
 const TIERED_FILE: &str = "ringlog-tiered";
@@ -122,7 +121,12 @@ impl Log {
             return Ok(());
         }
         let path = log.path.join(TIERED_FILE);
-        let written = log.directory.space_wait().write_file(&path, contents).await;
+        let written = log
+            .directory
+            .space()
+            .wait()
+            .write_file(&path, contents)
+            .await;
         written.inspect_err(|error| log.directory.fail_if_flush(error))
     }
 
@@ -142,7 +146,7 @@ impl Log {
     }
 
     pub fn is_low_on_space(&self) -> bool {
-        self.inner.directory.is_low_on_space()
+        self.inner.directory.space().is_low()
     }
 
     /// Like [`Log::expiry`], but with these limits instead of the log's own.

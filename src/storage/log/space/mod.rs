@@ -3,4 +3,3 @@
 pub(super) mod space_budget;
 pub(super) mod space_monitor;
 pub(super) mod space_wait;
-pub(super) mod trim;

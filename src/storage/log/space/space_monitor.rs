@@ -5,13 +5,15 @@
 //! for lack of space (`space_wait`).
 
 use std::io::ErrorKind;
+use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
 use ringlog_base::types::Monotonic;
 
-use super::space_budget::{SpaceBudget, SpaceLevel};
-use crate::log::{Log, LogDirectory, LogError};
+use super::space_budget::{ShardSpace, SpaceBudget, SpaceLevel};
+use crate::log::LogError;
+use crate::log::directory_io::DirectoryIo;
 
 /// Name of the reserve file in a log directory.
 pub const RESERVE_FILE: &str = ".ringlog-reserve";
@@ -25,32 +27,60 @@ const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// A directory that keeps filling up is logged at most this often.
 const LOG_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
-impl LogDirectory {
-    pub fn space_budget(&self) -> &SpaceBudget {
-        &self.space().budget
+/// The free space of a log directory, as one shard sees it.
+pub struct DirectorySpace {
+    directory: Rc<DirectoryIo>,
+    share: ShardSpace,
+}
+
+impl DirectorySpace {
+    pub(in crate::log) fn new(directory: Rc<DirectoryIo>, budget: SpaceBudget) -> DirectorySpace {
+        let share = ShardSpace::new(budget);
+        DirectorySpace { directory, share }
+    }
+
+    pub(in crate::log) fn directory(&self) -> &Rc<DirectoryIo> {
+        &self.directory
+    }
+
+    /// Returns this shard's share of the budget.
+    pub(in crate::log) fn share(&self) -> &ShardSpace {
+        &self.share
+    }
+
+    pub fn budget(&self) -> &SpaceBudget {
+        &self.share.budget
     }
 
     /// Returns whether space is low or has run out.
-    pub fn is_low_on_space(&self) -> bool {
-        self.space_budget().level() != SpaceLevel::Plenty
+    pub fn is_low(&self) -> bool {
+        self.budget().level() != SpaceLevel::Plenty
+    }
+
+    /// Returns whether the directory rejects records until space is freed.
+    pub fn is_at_reserve(&self) -> bool {
+        self.budget().level() == SpaceLevel::Full
     }
 
     /// Creates the reserve file and starts measuring free space. One shard calls it, once.
-    pub async fn start_space_monitor(&self) {
-        self.space_budget().set_monitored();
+    pub async fn start_monitor(self: &Rc<Self>) {
+        self.budget().set_monitored();
         self.measure_space().await;
-        self.reactor().spawn(run(self.clone())).detach();
+        self.directory
+            .reactor()
+            .spawn(run(Rc::clone(self)))
+            .detach();
     }
 
     /// Updates the budget. Returns the free bytes, and whether the directory was full since the
     /// last measurement.
     async fn measure_space(&self) -> Option<(u64, bool)> {
-        let budget = self.space_budget();
+        let budget = self.budget();
         let mut was_full = false;
         let mut may_allocate = true;
         loop {
             let settled = budget.settled();
-            let Ok(space) = self.current_space(self.disk()).await else {
+            let Ok(space) = self.directory.current_space(self.directory.disk()).await else {
                 budget.forget_measurement();
                 return None;
             };
@@ -67,21 +97,21 @@ impl LogDirectory {
     }
 
     async fn create_reserve_file(&self) {
-        if self.is_stopped() {
+        if self.directory.is_stopped() {
             return;
         }
-        let (budget, path) = (self.space_budget(), self.path().join(RESERVE_FILE));
+        let (budget, path) = (self.budget(), self.directory.path().join(RESERVE_FILE));
         budget.set_needs_reserve_file(false);
         let size = budget.reserve_file_size();
         // Other directories on this file system must count the file before they measure again.
-        self.space().charge(size);
-        let allocated = self.disk().allocate(&path, size).await;
-        self.space().settle(size);
+        self.share.charge(size);
+        let allocated = self.directory.disk().allocate(&path, size).await;
+        self.share.settle(size);
         let Err(error) = allocated else {
             return;
         };
         // Frees the blocks allocated before the failure. The file may not exist.
-        let _ = self.disk().remove_file(&path).await;
+        let _ = self.directory.disk().remove_file(&path).await;
         match error.kind() {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
                 budget.set_needs_reserve_file(true);
@@ -94,42 +124,33 @@ impl LogDirectory {
 
     /// Removes the reserve file, if it exists, and makes its blocks available.
     pub(in crate::log) async fn release_reserve_file(&self) {
-        let removed = self.disk().remove_file(&self.path().join(RESERVE_FILE));
+        let removed = self
+            .directory
+            .disk()
+            .remove_file(&self.directory.path().join(RESERVE_FILE));
         let is_removed = removed.await.is_ok();
-        self.space_budget().set_needs_reserve_file(true);
+        self.budget().set_needs_reserve_file(true);
         if is_removed {
-            self.commit_freed_space(self.path()).await;
+            self.commit_freed_space(self.directory.path()).await;
         }
     }
 
     /// Syncs a directory from which files were removed: a journaling file system reuses their
     /// blocks only after the removal is committed.
     pub(in crate::log) async fn commit_freed_space(&self, path: &std::path::Path) {
-        match self.disk().sync_dir(path).await {
+        match self.directory.disk().sync_dir(path).await {
             // A partition's directory was renamed for deletion.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => self.fail_if_flush(&LogError::flush(path, error)),
+            Err(error) => self.directory.fail_if_flush(&LogError::flush(path, error)),
             Ok(()) => {}
         }
     }
 }
 
-impl Log {
-    /// Returns whether the disk has space for a produced batch of `size` bytes.
-    pub fn admit(&self, size: usize) -> bool {
-        self.inner.directory.space().admit(size as u64)
-    }
-
-    /// Returns whether an operation in the log's directory, on any shard, waits for free space.
-    pub fn is_directory_out_of_space(&self) -> bool {
-        self.inner.directory.space_budget().has_waiters()
-    }
-}
-
 /// Waits for the longest interval, unless space is low or more than `claimed` bytes are claimed.
 /// Other programs can fill the disk of an idle directory too.
-async fn until_next_measurement(directory: &LogDirectory, claimed: u64) {
-    let (reactor, budget) = (directory.reactor(), directory.space_budget());
+async fn until_next_measurement(space: &DirectorySpace, claimed: u64) {
+    let (reactor, budget) = (space.directory.reactor(), space.budget());
     let in_use = async {
         future::or(budget.until_claimed_above(claimed), budget.until_low()).await;
         let interval = Duration::from_millis(budget.headroom() / WRITE_RATE_MAX);
@@ -143,19 +164,19 @@ async fn until_next_measurement(directory: &LogDirectory, claimed: u64) {
 }
 
 /// Measures until the directory stops or fails, and logs when it fills up and when it recovers.
-async fn run(directory: LogDirectory) {
-    let (reactor, budget) = (directory.reactor(), directory.space_budget());
-    let path = directory.path().display();
+async fn run(space: Rc<DirectorySpace>) {
+    let (reactor, budget) = (space.directory.reactor(), space.budget());
+    let path = space.directory.path().display();
     let mut logged_at: Option<Monotonic> = None;
     let mut is_logged_as_full = false;
     let mut claimed = 0;
     loop {
-        until_next_measurement(&directory, claimed).await;
+        until_next_measurement(&space, claimed).await;
         claimed = budget.claimed();
-        if directory.is_stopped() {
+        if space.directory.is_stopped() {
             return;
         }
-        let Some((free_bytes, was_full)) = directory.measure_space().await else {
+        let Some((free_bytes, was_full)) = space.measure_space().await else {
             continue;
         };
         let now = reactor.now();

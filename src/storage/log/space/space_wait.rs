@@ -7,29 +7,24 @@
 //! An operation of an open log waits as long as the broker serves, as it would for a hanging disk.
 //! All others give up after [`RETRIES_MAX`], so that startup, shutdown and deletion always end.
 
+use std::cell::Cell;
 use std::io::{Error, Result};
 use std::path::Path;
 use std::time::Duration;
 
 use ringlog_runtime::io::is_out_of_space;
 
-use crate::log::log::LogInner;
-use crate::log::{LogDirectory, LogError};
+use super::space_monitor::DirectorySpace;
+use crate::log::LogError;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const RETRIES_MAX: u32 = 20;
 
-impl LogError {
-    /// Returns whether the system rejected an operation, other than a flush, for lack of space.
-    pub fn is_out_of_space(&self) -> bool {
-        matches!(self, LogError::Io { error, .. } if is_out_of_space(error))
-    }
-}
-
 /// The retries of one operation. The directory counts as full until it is dropped.
 pub struct SpaceWait<'a> {
-    directory: &'a LogDirectory,
-    log: Option<&'a LogInner>,
+    space: &'a DirectorySpace,
+    /// Whether the log that the operation belongs to is closed.
+    is_closed: Option<&'a Cell<bool>>,
     /// The operation belongs to all logs of the directory.
     is_shared: bool,
     is_waiting: bool,
@@ -39,12 +34,12 @@ pub struct SpaceWait<'a> {
 impl SpaceWait<'_> {
     /// Frees the reserve file and pauses. Returns whether to try again after `error`.
     pub(in crate::log) async fn should_retry(&mut self, error: &Error) -> bool {
-        let (directory, budget) = (self.directory, self.directory.space_budget());
+        let (directory, budget) = (self.space.directory(), self.space.budget());
         if !budget.is_managed() || !is_out_of_space(error) || directory.is_stopped() {
             return false;
         }
-        let is_open = match self.log {
-            Some(log) => !log.is_closed.get(),
+        let is_open = match self.is_closed {
+            Some(is_closed) => !is_closed.get(),
             None => self.is_shared,
         };
         let is_serving = budget.is_monitored() && is_open;
@@ -57,7 +52,7 @@ impl SpaceWait<'_> {
         } else {
             budget.add_waiter();
         }
-        directory.make_space().await;
+        self.space.make_space().await;
         !directory.is_stopped()
     }
 
@@ -88,7 +83,7 @@ impl SpaceWait<'_> {
         path: &Path,
         contents: &[u8],
     ) -> std::result::Result<(), LogError> {
-        let disk = self.directory.disk();
+        let disk = self.space.directory().disk();
         let written = self.retry(|| disk.write_file(path, contents.to_vec()));
         let written = written.await;
         written.map_err(|error| LogError::replacing(path, error))
@@ -98,25 +93,25 @@ impl SpaceWait<'_> {
 impl Drop for SpaceWait<'_> {
     fn drop(&mut self) {
         if self.is_waiting {
-            self.directory.space_budget().remove_waiter();
+            self.space.budget().remove_waiter();
         }
     }
 }
 
-impl LogDirectory {
+impl DirectorySpace {
     /// Rejects produce requests and frees the reserve file, after an operation found no space.
     pub async fn make_space(&self) {
-        self.space_budget().mark_full();
-        if !self.is_stopped() {
+        self.budget().mark_full();
+        if !self.directory().is_stopped() {
             self.release_reserve_file().await;
         }
     }
 
     /// Starts an operation that waits briefly for free space.
-    pub fn space_wait(&self) -> SpaceWait<'_> {
+    pub fn wait(&self) -> SpaceWait<'_> {
         SpaceWait {
-            directory: self,
-            log: None,
+            space: self,
+            is_closed: None,
             is_shared: false,
             is_waiting: false,
             retry_count: 0,
@@ -125,17 +120,18 @@ impl LogDirectory {
 
     /// Starts an operation that waits for free space until the directory stops.
     pub(in crate::log) fn serving_wait(&self) -> SpaceWait<'_> {
-        let mut wait = self.space_wait();
+        let mut wait = self.wait();
         wait.is_shared = true;
         wait
     }
-}
 
-impl LogInner {
-    /// Starts an operation that waits for free space until the log is closed.
-    pub(in crate::log) fn space_wait(&self) -> SpaceWait<'_> {
-        let mut wait = self.directory.space_wait();
-        wait.log = Some(self);
+    /// Starts an operation of a log that waits for free space until `is_closed` is set.
+    pub(in crate::log) fn wait_while_open<'a>(
+        &'a self,
+        is_closed: &'a Cell<bool>,
+    ) -> SpaceWait<'a> {
+        let mut wait = self.wait();
+        wait.is_closed = Some(is_closed);
         wait
     }
 }

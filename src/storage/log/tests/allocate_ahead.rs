@@ -47,7 +47,7 @@ fn neither_deleted_logs_nor_used_blocks_keep_the_budget() {
             log.delete().await.unwrap();
         }
         reactor.sleep(SETTLE).await;
-        assert_eq!(directory.free_ahead_size(), MIB);
+        assert_eq!(directory.ahead_budget().free_size(), MIB);
     });
 }
 

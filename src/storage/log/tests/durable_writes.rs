@@ -83,7 +83,7 @@ fn without_dsync_a_write_waits_until_a_thin_volume_has_space() {
             None,
             &["shard.write.dsync.enable=false".to_owned()],
         );
-        directory.configure_flushes(&config.unwrap().io_budgets());
+        directory.flusher().configure(&config.unwrap().io_budgets());
         warm(&reactor, &log).await;
         world.set_disk_capacity(MachineId::FIRST, 0);
         append_sized(&reactor, &log, BATCH_SIZE);

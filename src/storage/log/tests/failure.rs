@@ -236,7 +236,7 @@ fn a_topic_that_is_deleted_makes_room_on_a_full_disk() {
             reactor.sleep(Duration::from_micros(50 * step)).await;
             fill(&directory);
             log.delete().await.unwrap();
-            reactor.sleep(2 * directory.delete_delay()).await;
+            reactor.sleep(2 * directory.removals().delete_delay()).await;
             let entries = reactor.disk().list_dir(Path::new(DIRECTORY)).await.unwrap();
             let left: Vec<_> = entries.iter().filter(|entry| entry.is_dir).collect();
             assert!(left.is_empty(), "step {step}: {left:?}");
@@ -294,7 +294,7 @@ fn the_flush_file_does_not_grow_old() {
             let mut buffer = disk.buffer(4096);
             buffer.as_mut_slice().fill(2);
             file.write_at(buffer, 0, IoClass::Commit).await.unwrap();
-            directory.device_flush().flush().await.unwrap();
+            directory.flusher().device_flush().flush().await.unwrap();
         });
         sim.power_cut(MachineId::FIRST);
         let left = sim.file_contents(MachineId::FIRST, &path).unwrap();

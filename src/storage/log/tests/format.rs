@@ -47,9 +47,9 @@ fn the_version_is_durable_when_any_shard_returns() {
             let counter = Rc::clone(&counter);
             async move {
                 let directory = open_directory(&reactor).await;
-                directory.raise_format_version().await.unwrap();
+                directory.format().raise().await.unwrap();
                 counter.update(|count| count + 1);
-                directory.raise_format_version().await.unwrap();
+                directory.format().raise().await.unwrap();
             }
         });
         sim.run_until(|_| raised_count.get() > seed % 3);
@@ -62,7 +62,7 @@ fn the_version_is_durable_when_any_shard_returns() {
 fn a_directory_without_its_properties_is_not_raised() {
     run(&simulation(1), |reactor| async move {
         let directory = open_directory(&reactor).await;
-        let error = directory.raise_format_version().await.unwrap_err();
+        let error = directory.format().raise().await.unwrap_err();
         assert!(error.is_not_found(), "{error}");
     });
 }

@@ -41,7 +41,7 @@ use ringlog_formats::log_state::ProducerBatch;
 use ringlog_runtime::io::Reactor;
 use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
-use super::recovery::checkpoint;
+use super::checkpoint;
 use super::write::roll;
 use super::*;
 

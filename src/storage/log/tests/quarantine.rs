@@ -21,7 +21,13 @@ fn a_corrupt_log_is_kept_in_quarantine_until_it_is_released() {
         let mut paths = Vec::new();
         for _ in 0..6 {
             log.stop().await.unwrap();
-            paths.push(directory.quarantine(&name(), topic_id).await.unwrap());
+            paths.push(
+                directory
+                    .quarantines()
+                    .add(&name(), topic_id)
+                    .await
+                    .unwrap(),
+            );
             log = try_open(&directory, small_segments()).await.unwrap();
             assert_eq!(log.state().log_end_offset, 0);
         }
@@ -42,17 +48,19 @@ fn a_corrupt_log_is_kept_in_quarantine_until_it_is_released() {
                 .count()
         };
         assert_eq!(count().await, 4);
-        assert!(directory.has_quarantine(&name(), topic_id));
-        assert!(!directory.has_quarantine(&name(), TopicId([8; 16])));
+        assert!(directory.quarantines().contains(&name(), topic_id));
+        assert!(!directory.quarantines().contains(&name(), TopicId([8; 16])));
         assert!(
             directory
-                .release_quarantine(&name(), topic_id)
+                .quarantines()
+                .release(&name(), topic_id)
                 .await
                 .unwrap()
         );
         assert!(
             !directory
-                .release_quarantine(&name(), topic_id)
+                .quarantines()
+                .release(&name(), topic_id)
                 .await
                 .unwrap()
         );

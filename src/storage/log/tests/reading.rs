@@ -82,11 +82,11 @@ fn a_small_deleted_log_leaves_nothing_in_the_tail_cache() {
         let log = open_log(&directory, "d", LogConfig::default()).await;
         append_sized(&reactor, &log, 100);
         log.flush_all().await.unwrap();
-        assert!(directory.tail_bytes() > 0);
+        assert!(directory.tail_budget().used() > 0);
         log.delete().await.unwrap();
         drop(log);
         reactor.sleep(Duration::from_secs(1)).await;
-        assert_eq!(directory.tail_bytes(), 0);
+        assert_eq!(directory.tail_budget().used(), 0);
     });
 }
 
@@ -161,7 +161,7 @@ fn a_deleted_log_leaves_the_tail_cache() {
         let log = open_log(&directory, "n", LogConfig::default()).await;
         append_sized(&reactor, &log, SIZE);
         log.flush_all().await.unwrap();
-        let kept_size = directory.tail_bytes();
+        let kept_size = directory.tail_budget().used();
         let deleted = open_log(&directory, "d", LogConfig::default()).await;
         let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
         builder.append(1, None, Some(&vec![7; SIZE]), &[]);
@@ -172,6 +172,6 @@ fn a_deleted_log_leaves_the_tail_cache() {
         drop(deleted);
         reactor.sleep(Duration::from_secs(1)).await;
         assert_eq!((dropped.strong_count(), frame.is_unique()), (0, true));
-        assert_eq!(directory.tail_bytes(), kept_size);
+        assert_eq!(directory.tail_budget().used(), kept_size);
     });
 }

@@ -92,7 +92,9 @@ fn a_deleted_log_is_removed_when_its_last_read_ends() {
             let deleted = entries.iter().filter(|it| it.name.ends_with("-delete"));
             deleted.count()
         };
-        reactor.sleep(directory.delete_delay() + DELAY).await;
+        reactor
+            .sleep(directory.removals().delete_delay() + DELAY)
+            .await;
         assert_eq!(deleted_count().await, 1);
         drop(lease);
         reactor.sleep(DELAY).await;
@@ -130,7 +132,7 @@ fn remove_files(count: u32, interval: Duration, step_size_max: u64) -> (usize, u
     sim.run(MachineId::FIRST, |reactor| async move {
         let directory = open_directory(&reactor).await;
         let log = try_open(&directory, small_segments()).await.unwrap();
-        directory.limit_removal_steps(step_size_max);
+        directory.removals().limit_steps(step_size_max);
         let paths = (0..count).map(|it| log.inner.path.join(format!("{it}.deleted")));
         for path in paths.clone() {
             let opened = directory
@@ -140,7 +142,9 @@ fn remove_files(count: u32, interval: Duration, step_size_max: u64) -> (usize, u
         }
         for path in paths {
             let files = Target::Files(vec![(path, SIZE)]);
-            directory.remove_later(Duration::ZERO, files, Vec::new());
+            directory
+                .removals()
+                .remove_later(Duration::ZERO, files, Vec::new());
             if !interval.is_zero() {
                 reactor.sleep(interval).await;
             }

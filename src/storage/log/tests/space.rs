@@ -23,7 +23,7 @@ pub(super) async fn open_managed(reactor: &Reactor, config: LogConfig) -> (LogDi
     let options = DirectoryOptions::new(path.to_owned(), TailBudget::new(0));
     let opened = LogDirectory::open_shared(reactor, options, budget, Default::default()).await;
     let directory = opened.unwrap();
-    directory.start_space_monitor().await;
+    directory.space().start_monitor().await;
     let log = try_open(&directory, config).await.unwrap();
     (directory, log)
 }
@@ -157,7 +157,7 @@ fn a_flush_is_never_retried() {
             LogError::flush(path, no_space),
             LogError::replacing(path, of_replacement),
         ] {
-            assert!(!directory.space_wait().should_repeat(&error).await);
+            assert!(!directory.space().wait().should_repeat(&error).await);
         }
         // The sync that follows the removal of the reserve file.
         world.fail_disk(MachineId::FIRST, DiskFault::Flush, 1, move |at| at == path);
@@ -229,7 +229,7 @@ fn a_segment_is_sealed_without_indexes_if_they_do_not_fit() {
         let (directory, log) = open_managed(&reactor, config).await;
         append(&reactor, &log, 2_000).await;
         leave_free(&world, &reactor, 0).await;
-        directory.release_reserve_file().await;
+        directory.space().release_reserve_file().await;
         // Enough for the next segment's snapshot.
         leave_free(&world, &reactor, 4096).await;
         let active = Rc::clone(log.inner.core.borrow().active());

@@ -3,7 +3,7 @@
 use super::imitations::{BASE_OFFSET, killed_with, plain, power_safe, recovered, segment};
 use super::space::{leave_free, open_managed};
 use super::*;
-use crate::log::recovery::truncated::{COUNT_MAX, SIZE_MAX};
+use crate::log::state::truncated::{COUNT_MAX, SIZE_MAX};
 
 /// Returns eight batches, of which the third is corrupt.
 fn corrupt_file() -> Vec<u8> {
@@ -128,7 +128,11 @@ fn a_copy_stays_on_the_disk_that_its_replica_leaves() {
     run(&sim, async |reactor| {
         let (directory, log) = open(&reactor, power_safe()).await;
         let names = files(&reactor, ".truncated").await;
-        directory.save_unserved(log.partition()).await.unwrap();
+        directory
+            .partitions()
+            .save_unserved(log.partition())
+            .await
+            .unwrap();
         log.delete().await.unwrap();
         let entries = reactor.disk().list_dir(directory.path()).await.unwrap();
         let stray = entries.iter().find(|it| it.name.ends_with("-stray"));

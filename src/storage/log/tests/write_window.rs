@@ -80,7 +80,7 @@ fn the_window_narrows_while_the_disk_is_slow_and_opens_again() {
                 let waiting = log.inner.wait_until(|it| it.power_safe == it.appended);
                 waiting.await.unwrap();
             }
-            let mib = directory.write_window_size() >> 20;
+            let mib = directory.scheduling().window_size() >> 20;
             assert!(expected.contains(&mib), "{mib} MiB at {bytes_per_second}");
         }
     });

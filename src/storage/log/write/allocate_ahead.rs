@@ -16,7 +16,7 @@ use ringlog_runtime::io::{File, is_out_of_space};
 use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, align_up};
-use crate::log::segment_state::Preparation;
+use crate::log::segment_state::{Allocation, Preparation};
 
 /// An allocation costs as much as one write on a worker, and the write that crosses into it takes
 /// two operations. So each serves this many writes, within the log's share of the budget. A
@@ -31,17 +31,6 @@ const STEP_MIN: u64 = 256 << 10;
 /// to workers, but holds disk space for more logs.
 const WRITE_SIZE_MIN: u64 = 16 << 10;
 
-/// What a segment has allocated ahead.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(in crate::log) enum Allocation {
-    #[default]
-    None,
-    /// The segment's size at the last check for idleness.
-    Ahead { checked_size: u64 },
-    /// The file system has rejected it; the next segment tries again.
-    Rejected,
-}
-
 /// Starts an allocation if the active segment's writes near the end of its file.
 pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     let directory = &log.directory;
@@ -54,30 +43,36 @@ pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
         return;
     };
     let submitted = align_up(segment.submitted_position.get());
-    let is_busy = directory.scheduler().is_busy(log.reactor.recent());
+    let is_busy = directory
+        .scheduling()
+        .scheduler()
+        .is_busy(log.reactor.recent());
     if !is_busy && (write_size < WRITE_SIZE_MIN || submitted < STEP_MIN) {
         return;
     }
-    let wanted = (write_size * AHEAD_WRITE_COUNT).min(directory.ahead_size_per_log() / 2);
+    let share = directory
+        .ahead_budget()
+        .size_per_log(directory.open_logs().count());
+    let wanted = (write_size * AHEAD_WRITE_COUNT).min(share / 2);
     let target = wanted.min(submitted).max(STEP_MIN);
     let from = align_up(file.size()).max(submitted);
     let to = align_down((from + target).min(log.config.borrow().segment_size_max));
     if from - submitted >= target / 4 || to <= from {
         return;
     }
-    directory.keep_ahead(segment, from - submitted);
-    let size = align_down((to - from).min(directory.free_ahead_size()));
-    if size == 0 || !directory.space().claim_optional(size) {
+    directory.ahead_budget().keep(segment, from - submitted);
+    let size = align_down((to - from).min(directory.ahead_budget().free_size()));
+    if size == 0 || !directory.space().share().claim_optional(size) {
         return;
     }
-    directory.add_ahead(segment, size);
+    directory.ahead_budget().add(segment, size);
     segment.prepare(Preparation::Growing);
     let reactor = &log.reactor;
     let log = Rc::clone(log);
     let segment = Rc::clone(segment);
     let allocating = async move {
         let allocation = allocate(&log, &file, from, size).await;
-        log.directory.space().settle(size);
+        log.directory.space().share().settle(size);
         segment.allocation.set(allocation);
         segment.end_preparation();
     };

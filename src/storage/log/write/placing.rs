@@ -14,7 +14,7 @@ use crate::log::log::{Core, LogInner};
 /// Returns the journal, unless the log's batches must wait for their segment.
 fn usable_journal<'a>(log: &'a Rc<LogInner>, core: &Core) -> Option<&'a Rc<Journal>> {
     // Acknowledged batches must not depend on space that the disk may not have.
-    let is_held = log.directory.is_low_on_space() || log.transactions.awaits_format.get();
+    let is_held = log.directory.space().is_low() || log.transactions.awaits_format.get();
     // Producers must wait for rolls, or ever more segments would be open.
     let is_held = is_held || writer::is_sealing_behind(core, core.active());
     let is_usable = log.can_use_journal() && !is_held && !log.is_leaving.get();
@@ -49,7 +49,7 @@ pub(super) fn journal(log: &Rc<LogInner>, core: &Core, bytes: Range<u64>) -> Res
 /// Copies power-safe batches to the cached ring. Without one, they pass the round instead.
 pub(super) fn cache(log: &Rc<LogInner>, core: &Core, bytes: Range<u64>) -> Result<(), LogError> {
     let Some(journal) = usable_journal(log, core).filter(|it| it.has_cached_ring()) else {
-        log.directory.schedule(|it| it.pass(log.slot));
+        log.directory.scheduling().schedule(|it| it.pass(log.slot));
         return Ok(());
     };
     for batch in core.tail.batches_in(bytes) {

@@ -12,10 +12,9 @@ use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log::index::entries::NO_TIMESTAMP;
 use crate::log::index::files::IndexFiles;
 use crate::log::log::LogInner;
-use crate::log::segment::WRITE_SIZE_MAX;
-use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::segment::{Segment, WRITE_SIZE_MAX};
 use crate::log::segment_state::SegmentState;
-use crate::log::{AppendPlan, BrokenRule, Landmark, LogError};
+use crate::log::{AppendPlan, BrokenRule, Landmark, LogError, extension, segment_path};
 
 /// The largest offset relative to a segment's base offset. Index entries hold it in 32 bits.
 pub(in crate::log) const RELATIVE_OFFSET_MAX: i64 = i32::MAX as i64;
@@ -166,13 +165,15 @@ async fn seal(
     finish_file(&log, &segment).await?;
     let files = index_files(&segment);
     let names = log.names.acquire(1).await;
-    files.write_or_remove(&log.directory, &log.path).await?;
+    files
+        .write_or_remove(log.directory.space(), &log.path)
+        .await?;
     drop(names);
     segment.change(SegmentState::seal);
     segment.file.replace(None);
     segment.changed.notify_all();
     if let Some(index) = segment.index.take() {
-        (log.directory.index_cache()).adopt(&segment, &index.borrow(), 1);
+        (log.directory.index_cache()).adopt(&segment.index_facts, &index.borrow(), 1);
     }
     log.retry_writes();
     Ok(())
@@ -181,8 +182,8 @@ async fn seal(
 /// Truncates a fully written segment's file to its data, and syncs it.
 pub(in crate::log) async fn finish_file(log: &LogInner, segment: &Segment) -> Result<(), LogError> {
     assert!(segment.is_all_written(), "only what is written is cut");
-    segment.prepared(log).await?;
-    log.directory.keep_ahead(segment, 0);
+    segment.prepared(&log.directory).await?;
+    log.directory.ahead_budget().keep(segment, 0);
     let file = segment
         .open_file()
         .expect("a segment is open until it is sealed");
@@ -202,7 +203,9 @@ pub(in crate::log) async fn write_indexes(
 ) -> Result<(), LogError> {
     let files = index_files(segment);
     let _names = log.names.acquire(1).await;
-    files.write_with_retries(&log.directory, &log.path).await
+    files
+        .write_with_retries(log.directory.space(), &log.path)
+        .await
 }
 
 fn index_files(segment: &Segment) -> IndexFiles {

@@ -54,13 +54,13 @@ pub(in crate::log) fn applied(log: &Rc<LogInner>, aborted: Option<AbortedTransac
     if let Some(entry) = aborted {
         aborted::append(log, entry);
     }
-    if log.directory.format_state().is_raised() || log.transactions.awaits_format.get() {
+    if log.directory.format().is_raised() || log.transactions.awaits_format.get() {
         return;
     }
     log.transactions.awaits_format.set(true);
     let waiting = Rc::clone(log);
     let raise = async move {
-        match waiting.directory.allow_transactions().await {
+        match waiting.directory.format().allow_transactions().await {
             Ok(()) => {
                 waiting.transactions.awaits_format.set(false);
                 waiting.retry_writes();

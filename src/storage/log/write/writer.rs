@@ -12,12 +12,12 @@ use ringlog_base::metrics::{Distribution, Work};
 use ringlog_base::types::{Monotonic, Offset};
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT, WriteBuffer};
 
-use super::allocate_ahead::{self, Allocation};
+use super::allocate_ahead;
 use crate::log::landmark::WritePath;
 use crate::log::log::{Core, LogInner};
 use crate::log::schedule::{NextWrite, Site};
 use crate::log::segment::{Segment, WRITE_SIZE_MAX, align_down, align_up};
-use crate::log::segment_state::Preparation;
+use crate::log::segment_state::{Allocation, Preparation};
 use crate::log::{BrokenRule, LogError};
 
 /// A log's writes pause while it has this many unsealed segments. Sealing takes several flushes, so
@@ -50,7 +50,9 @@ struct Write {
 pub(in crate::log) fn appended(log: &LogInner, size: u64, offsets: Range<Offset>) {
     let directory = &log.directory;
     let before = log.ends().appended;
-    directory.schedule(|it| it.append(log.slot, size, offsets.end, log.reactor.recent()));
+    directory
+        .scheduling()
+        .schedule(|it| it.append(log.slot, size, offsets.end, log.reactor.recent()));
     // Replay could not tell a gap from a lost batch.
     let follows_gap = offsets.start != before.end;
     // Nothing waits for a replica that catches up, so its large batches are written only once.
@@ -82,7 +84,9 @@ pub(super) fn write(log: &Rc<LogInner>) {
     };
     let mut core = log.core.borrow_mut();
     let Some(write) = next_write(log, &core, unflushed_max) else {
-        return directory.schedule(|it| it.blocked(log.slot, unflushed_max));
+        return directory
+            .scheduling()
+            .schedule(|it| it.blocked(log.slot, unflushed_max));
     };
     let Range { start, end } = write.range.clone();
     let segment = &write.segment;
@@ -106,7 +110,9 @@ pub(super) fn write(log: &Rc<LogInner>) {
     drop(core);
     let size = end - start;
     let work = work_of(log, write.bytes.clone());
-    directory.schedule(|it| it.submitted(log.slot, size, last_end, unflushed_max));
+    directory
+        .scheduling()
+        .schedule(|it| it.submitted(log.slot, size, last_end, unflushed_max));
     log.mean_write_size.update(|mean| match mean {
         0 => size,
         _ => mean - mean / 8 + size / 8,
@@ -134,13 +140,16 @@ fn next_write(log: &LogInner, core: &Core, unflushed_max: u64) -> Option<Write> 
         unflushed_max,
         may_overlap: directory.breaks(BrokenRule::OverlapsWrites),
     };
-    let NextWrite { size, is_durable } = directory.scheduler().next_write(log.slot, &site)?;
+    let NextWrite { size, is_durable } = directory
+        .scheduling()
+        .scheduler()
+        .next_write(log.slot, &site)?;
     // A durable write cannot wait for free space, and does not sync the file's name.
     let can_be_durable = matches!(segment.allocation.get(), Allocation::Ahead { .. })
         && align_up(start + size) <= file.size()
         && segment.has_durable_name()
-        && directory.is_dsync_enabled()
-        && directory.flushes_by_device();
+        && directory.flusher().is_dsync_enabled()
+        && directory.flusher().flushes_by_device();
     Some(Write {
         head: core.partial_unit[..(start % WRITE_UNIT as u64) as usize].to_vec(),
         is_durable: is_durable && can_be_durable,
@@ -254,7 +263,9 @@ fn completed(log: &Rc<LogInner>, write: &Write) {
     // A flush that failed on another shard may have discarded the write (rule 10).
     let is_durable = write.is_durable && !directory.has_failed();
     let time = log.reactor.now().since(write.began_at);
-    directory.schedule(|it| it.completed(log.slot, write.bytes.clone(), is_durable, time));
+    directory
+        .scheduling()
+        .schedule(|it| it.completed(log.slot, write.bytes.clone(), is_durable, time));
     let written = log.ends().written;
     let mut charges = core.tail.written_to(written.bytes);
     if !log.replication.caches_tail.get() {
@@ -264,12 +275,12 @@ fn completed(log: &Rc<LogInner>, write: &Write) {
     let is_active = Rc::ptr_eq(core.active(), segment);
     drop(core);
     let size = written.bytes - before.bytes;
-    directory.unwritten().write_completed();
-    directory.space().settle(size);
+    directory.scheduling().unwritten().write_completed();
+    directory.space().share().settle(size);
     directory.tail_budget().remove_unwritten(size);
     directory.checkpoints().written(log, size, written.bytes);
     if !log.flushes_before_ack() {
-        directory.add_cached(size as usize);
+        directory.flusher().add_cached(size as usize);
     }
     for charge in charges {
         directory.tail_budget().batch_written(log, charge);

@@ -8,8 +8,7 @@
 //! |---|---|
 //! | `read` | serving a read: cache hit, load, prefetch |
 //! | `scan` | verifying the batches in a buffer |
-//! | `runs` | which ranges of a segment are verified |
-//! | `files` | the open files of a log directory, and their limits |
+//! | `files` | opening a segment |
 //!
 //! # Non-obvious
 //! - This path reports no errors. It declines, and the direct read that follows finds the corrupt
@@ -19,10 +18,6 @@
 
 mod files;
 mod read;
-mod runs;
 mod scan;
 
-pub(super) use files::{
-    CachedFiles, CachedSegment, adopt, is_being_sent, revoke, take_if_being_sent,
-};
 pub use read::FileRecords;

@@ -8,13 +8,14 @@ use ringlog_base::batch::HEADER_SIZE;
 use ringlog_base::types::Offset;
 use ringlog_runtime::io::{FileSlice, IoClass};
 
-use super::files::{self, CachedSegment};
-use super::runs::{self, BATCH_SIZE_MAX, Run};
+use super::files;
 use super::scan::{ScanStart, scan};
 use crate::log::log::LogInner;
 use crate::log::read::continuity::Continuity;
 use crate::log::read::{index_search, read_size, reader};
 use crate::log::segment::Segment;
+use crate::log::segment::cached::CachedSegment;
+use crate::log::segment::runs::{self, BATCH_SIZE_MAX, Run};
 use crate::log::{COLD_READ_SIZE, FILL_TIME_MAX, Landmark, Log, ReadOutcome, ReadRequest};
 
 /// Bytes of one partition in a response, and that are loaded ahead for the next one.

@@ -3,8 +3,8 @@
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
 use ringlog_base::types::Offset;
 
-use super::runs::Run;
 use crate::log::read::continuity::Continuity;
+use crate::log::segment::runs::Run;
 
 /// The valid batches at the start of a buffer.
 pub(super) struct Scan {

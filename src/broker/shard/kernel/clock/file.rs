@@ -95,7 +95,7 @@ impl Writer {
 
 async fn replace(core: &Core, saved: SavedClock) -> Result<(), LogError> {
     let directory = core.metadata_directory();
-    let mut wait = directory.space_wait();
+    let mut wait = directory.space().wait();
     loop {
         // A failed flush is never retried.
         if let Some(error) = directory.failure() {

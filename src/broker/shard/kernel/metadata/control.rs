@@ -57,7 +57,7 @@ impl Core {
                 self.created_replicas().remove_topic(topic_id);
             }
             // A deletion must not need space before it frees any.
-            if !self.metadata_directory().is_low_on_space() {
+            if !self.metadata_directory().space().is_low() {
                 self.persist_created_replicas().await;
             }
         }

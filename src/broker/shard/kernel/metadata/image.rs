@@ -282,7 +282,7 @@ impl Core {
         self.replication.set_rates(dynamic.replication_rates());
         let delay = dynamic.topic_defaults().file_delete_delay;
         for (_, directory) in self.opened_directories() {
-            directory.set_delete_delay(delay);
+            directory.removals().set_delete_delay(delay);
         }
         *self.metadata.dynamic.borrow_mut() = Arc::new(dynamic);
     }
@@ -378,7 +378,7 @@ impl Core {
         self.metadata.held.ended(&partition).await;
         self.forget_repairs(&partition);
         for (_, directory) in self.online_directories() {
-            if let Err(error) = directory.release_quarantine_of(partition).await {
+            if let Err(error) = directory.quarantines().release_of(partition).await {
                 logging::warn!(%error, "failed to delete a copy in quarantine");
             }
         }
@@ -433,8 +433,8 @@ impl Core {
             return Ok(());
         }
         match disposal {
-            Disposal::Delete => directory.delete_unopened(&name).await,
-            Disposal::Keep => directory.keep_unassigned(&name).await,
+            Disposal::Delete => directory.partitions().delete_unopened(&name).await,
+            Disposal::Keep => directory.partitions().keep_unassigned(&name).await,
         }
     }
 

@@ -445,7 +445,7 @@ async fn open_with_retries(
     work: Work,
 ) -> Result<(Log, RecoveryReport), OpenError> {
     let _running = directory.metrics().begin_work(BackgroundWork::Recovery);
-    let mut wait = directory.space_wait();
+    let mut wait = directory.space().wait();
     loop {
         let opening = Log::open_with_cause(directory, options(), producer_reset);
         match directory.working(work, opening).await {

@@ -106,7 +106,7 @@ async fn delete(
             && (image.partition_extra(*of).has_unclean_history || !next.has_records_of(*of, None))
     };
     for (_, directory) in core.online_directories() {
-        let kept = directory.keep_quarantines_where(is_unique);
+        let kept = directory.quarantines().keep_where(is_unique);
         if let Err(error) = kept.await {
             logging::error!(%error,
                 "failed to rename a copy in quarantine; save it before the next restart if you \
@@ -123,7 +123,7 @@ async fn delete(
         let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
         let mut is_obsolete = core.is_replaced(&image, &next, partition);
         if let Some(directory) = core.log_directory(state.directory_of(core.config.node_id)) {
-            is_obsolete = is_obsolete && directory.save_unserved(&name).await.is_ok();
+            is_obsolete = is_obsolete && directory.partitions().save_unserved(&name).await.is_ok();
         }
         let disposal = if is_obsolete {
             logging::info!(topic = %topic.name, partition = partition.partition,

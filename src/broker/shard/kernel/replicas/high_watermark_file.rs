@@ -45,7 +45,7 @@ pub(in crate::shard) async fn write(
         let directory = core.directory_at(index)?;
         Some((
             directory.high_watermarks(),
-            directory.watch_high_watermarks(),
+            directory.offset_files().high_watermarks().watch(),
         ))
     };
     for reply in core.ask_all(collect) {
@@ -58,7 +58,11 @@ pub(in crate::shard) async fn write(
         .directory_at(index)
         .filter(|it| !it.has_failed() && is_wanted());
     if let Some(directory) = directory
-        && let Err(error) = directory.write_high_watermarks(offsets).await
+        && let Err(error) = directory
+            .offset_files()
+            .high_watermarks()
+            .write(offsets)
+            .await
     {
         logging::warn!(%error, "failed to checkpoint the high watermarks");
         return None;

@@ -111,7 +111,7 @@ async fn copy(
 fn suits_balancer(core: &Core, job: &Move) -> bool {
     core.replication.throttles.allows_automatic_moves()
         && !core.dynamic().is_cordoned(job.target.path())
-        && !job.target.is_low_on_space()
+        && !job.target.space().is_low()
 }
 
 /// Reads the next chunk, or pauses and returns `None`. An operator's throttle replaces the
@@ -203,9 +203,15 @@ async fn switch(
     let deleted = if directory.is_lost() {
         Ok(())
     } else if is_wanted && !core.image().has_records_of(partition, epoch) {
-        directory.keep_unassigned(source.partition()).await
+        directory
+            .partitions()
+            .keep_unassigned(source.partition())
+            .await
     } else {
-        directory.delete_unopened(source.partition()).await
+        directory
+            .partitions()
+            .delete_unopened(source.partition())
+            .await
     };
     core.release_replica(partition);
     Err(deleted.err().unwrap_or(LogError::Closed).into())

@@ -38,7 +38,7 @@ async fn pause(core: &Core, directory: usize, time: Duration) {
             return std::future::pending().await;
         };
         core.reactor.sleep(LOW_SPACE_INTERVAL).await;
-        directory.space_budget().until_low().await;
+        directory.space().budget().until_low().await;
     };
     core.reactor.timeout(time, low).await;
 }

@@ -111,7 +111,7 @@ pub(in crate::shard) async fn save_at_shutdown(
 pub(in crate::shard) fn set_gauges(core: &Core) {
     let (now, mut age_ms_max) = (uptime(core), 0);
     for (index, directory) in core.opened_directories() {
-        let mut logs = directory.visit_logs();
+        let mut logs = directory.open_logs().visit();
         if !directory.is_lost() && logs.any(|log| !log.sealed_offsets().is_empty()) {
             let since = core.verifier.verified_since.0[index].load(Relaxed);
             age_ms_max = now.saturating_sub(since).max(age_ms_max);
@@ -246,7 +246,7 @@ fn list_own_logs(core: &Core, index: usize) -> Vec<UnverifiedRange> {
 fn find_log(core: &Core, index: usize, partition: TopicIdPartition) -> Option<Log> {
     let directory = core.directory_at(index)?;
     if partition == METADATA_LOG {
-        let mut logs = directory.visit_logs();
+        let mut logs = directory.open_logs().visit();
         return logs.find(|log| log.topic_id() == METADATA_TOPIC_ID);
     }
     let log = core.replica(&partition)?.log().clone();

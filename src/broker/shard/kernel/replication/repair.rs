@@ -128,7 +128,10 @@ impl Core {
         report: &RecoveryReport,
     ) {
         let (repairs, partition) = (&self.replication.repairs, replica.partition());
-        if directory.has_quarantine(replica.log().partition(), partition.topic_id) {
+        if directory
+            .quarantines()
+            .contains(replica.log().partition(), partition.topic_id)
+        {
             repairs.rebuilding.borrow_mut().insert(partition);
             repairs.added.notify_all();
         }
@@ -167,7 +170,7 @@ impl Core {
                 .any(|it| it.borrow().contains(&partition))
             || directories
                 .iter()
-                .any(|(_, it)| it.has_quarantine(name, partition.topic_id))
+                .any(|(_, it)| it.quarantines().contains(name, partition.topic_id))
     }
 
     /// Returns whether records below the end of a replica's log are missing or corrupt.
@@ -316,7 +319,7 @@ async fn rebuild(core: &Rc<Core>, partition: TopicIdPartition) {
     }
     core.hold_replica(partition);
     repairs.unusable.borrow_mut().remove(&partition);
-    match directory.quarantine(&name, partition.topic_id).await {
+    match directory.quarantines().add(&name, partition.topic_id).await {
         Ok(path) => {
             logging::warn!(partition = %name, quarantine = %path.display(), leader = state.leader,
                 "rebuilding the corrupt replica from its leader");
@@ -341,7 +344,11 @@ async fn release_quarantine(core: &Core, partition: TopicIdPartition) {
     };
     if image.partition_extra(partition).has_unclean_history {
         // The metadata forgets the unclean election once every replica is in sync.
-        match directory.keep_quarantine(&name, partition.topic_id).await {
+        match directory
+            .quarantines()
+            .keep(&name, partition.topic_id)
+            .await
+        {
             Ok(paths) => logging::warn!(partition = %name, ?paths,
                 "keeping the replica's earlier copies, because the leader was elected uncleanly; \
                  delete them when you no longer need their records"),
@@ -352,7 +359,8 @@ async fn release_quarantine(core: &Core, partition: TopicIdPartition) {
     } else if !state.isr.contains(&core.config.node_id) || core.replication.is_stopping() {
         return;
     } else if let Err(error) = directory
-        .release_quarantine(&name, partition.topic_id)
+        .quarantines()
+        .release(&name, partition.topic_id)
         .await
     {
         logging::warn!(partition = %name, %error, "failed to delete a copy in quarantine");

@@ -286,7 +286,12 @@ fn the_high_watermark_survives_reopening_and_a_restart() {
         log.set_high_watermark(6);
         log.stop().await.unwrap();
         let offsets = directory.high_watermarks();
-        directory.write_high_watermarks(offsets).await.unwrap();
+        directory
+            .offset_files()
+            .high_watermarks()
+            .write(offsets)
+            .await
+            .unwrap();
         let again = try_open(&directory, config()).await.unwrap();
         assert_eq!(again.checkpointed_high_watermark(), 6);
     });
@@ -313,7 +318,12 @@ fn a_recreated_topic_does_not_take_the_high_watermark_of_the_deleted_one() {
         replicate(&log, &placed(0, 1, 9)).await;
         log.set_high_watermark(6);
         let offsets = directory.high_watermarks();
-        directory.write_high_watermarks(offsets).await.unwrap();
+        directory
+            .offset_files()
+            .high_watermarks()
+            .write(offsets)
+            .await
+            .unwrap();
         log.delete().await.unwrap();
         let (log, _) = Log::open(&directory, recreated()).await.unwrap();
         replicate(&log, &placed(0, 1, 9)).await;

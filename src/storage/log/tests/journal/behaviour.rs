@@ -123,7 +123,7 @@ fn a_log_that_cannot_open_keeps_its_batches_for_later() {
         // Nothing opens the other log.
         journals.logs_opened();
         directory.stop().await.unwrap();
-        directory.close_journals().await.unwrap();
+        directory.journaling().close().await.unwrap();
         let properties = Path::new(DIRECTORY).join("meta.properties");
         let properties = disk.read_file(&properties, 4096).await.unwrap();
         assert!(
@@ -188,7 +188,7 @@ fn a_deferred_journal_starts_with_the_first_log_and_survives_a_power_cut() {
                 let journals = Journals::default();
                 let directory = load(&reactor, &journals).await;
                 journals.logs_opened();
-                directory.defer_journal(OPTIONS).await;
+                directory.journaling().defer(OPTIONS).await;
                 reactor.sleep(Duration::from_secs(10)).await;
                 assert!(directory.journal().is_none());
                 let log = open_log(&directory, "p", config(true)).await;

@@ -55,10 +55,10 @@ pub(super) async fn load_with(
     let directory = opened.await.unwrap();
     let is_first = reactor.shard().index() == 0;
     if is_first && journals.parent.is_some() {
-        directory.locate_journals().await.unwrap();
+        directory.journaling().folder().locate().await.unwrap();
     }
-    directory.load_journals().await.unwrap();
-    directory.allow_journals().await;
+    directory.journaling().old().load().await.unwrap();
+    directory.journaling().allow().await;
     directory
 }
 
@@ -85,7 +85,7 @@ pub(super) async fn start_with(
     let power_safe = open_log(&directory, "p", config(true)).await;
     let kill_safe = open_log(&directory, "k", config(false)).await;
     journals.logs_opened();
-    directory.start_journal(options).await;
+    directory.journaling().start(options).await;
     while directory.journal().is_none() {
         reactor.sleep(Duration::from_millis(1)).await;
     }

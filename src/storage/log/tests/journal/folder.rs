@@ -85,10 +85,10 @@ fn a_clean_shutdown_does_not_need_a_folder_that_was_removed() {
     let world = Rc::clone(&sim);
     run(&sim, async move |reactor| {
         let (directory, _log) = start(&reactor).await;
-        let (folder, _) = directory.journal_folder().await.unwrap();
+        let (folder, _) = directory.journaling().folder().outside().await.unwrap();
         world.remove_directory(MachineId::FIRST, &folder);
         directory.stop().await.unwrap();
-        directory.close_journals().await.unwrap();
+        directory.journaling().close().await.unwrap();
     });
     run(&sim, async |reactor| {
         assert_eq!(timestamps(&start(&reactor).await.1).await.len(), 2);
@@ -101,7 +101,7 @@ fn no_crash_makes_a_journal_look_outdated() {
         let sim = with_two_disks(seed);
         let process = sim.start(MachineId::FIRST, 1, |reactor| async move {
             let (directory, log) = start(&reactor).await;
-            let watching = async move { directory.watch_journals().await };
+            let watching = async move { directory.journaling().watch().await };
             reactor.spawn(watching).detach();
             loop {
                 append_sized(&reactor, &log, 100 + reactor.random() as usize % 8000);

@@ -123,7 +123,7 @@ impl World {
         let has_durable_write = paths.any(|(name, count)| name.contains("RWF_DSYNC") && count > 0);
         self.has_durable_write.set(has_durable_write);
         if self.is_behind && !self.has_paced.get() {
-            log.inner.directory.report_traffic();
+            log.inner.directory.scheduling().report_traffic();
             let metrics = log.inner.directory.metrics().snapshot();
             self.has_paced
                 .set(metrics.counter(ShardCounter::JournalPacedBytes) > 0);
@@ -132,7 +132,8 @@ impl World {
             log.hurry_write();
         }
         if let Some(journal) = log.inner.directory.journal().filter(|_| self.is_planned) {
-            let is_busy = (log.inner.directory.scheduler()).is_busy(log.inner.reactor.now());
+            let is_busy =
+                (log.inner.directory.scheduling().scheduler()).is_busy(log.inner.reactor.now());
             self.has_rounds.update(|it| it || is_busy);
             let has_grown = !journal.ring_size().is_power_of_two();
             self.has_grown.update(|it| it || has_grown);
@@ -226,7 +227,7 @@ impl World {
             is_cached: self.below(4) > 0,
         };
         for directory in &directories {
-            directory.start_journal(options).await;
+            directory.journaling().start(options).await;
         }
         loop {
             let index = self.below(3) as usize;

@@ -60,7 +60,7 @@ async fn move_group(reactors: Vec<Reactor>, observed: &Observed) {
     );
     journals.logs_opened();
     for directory in [&source, &target] {
-        directory.start_journal(OPTIONS).await;
+        directory.journaling().start(OPTIONS).await;
         wait_until(reactor, || directory.journal().is_some()).await;
     }
     let logs = open_all(&source).await;
@@ -70,7 +70,7 @@ async fn move_group(reactors: Vec<Reactor>, observed: &Observed) {
     });
     for log in &logs {
         log.begin_leaving();
-        assert!(!source.try_release_frames(log.inner.key()));
+        assert!(!source.journaling().try_release_frames(log.inner.key()));
     }
     wait_until(reactor, || logs.iter().all(Log::can_detach)).await;
     let before = flushes(&target);

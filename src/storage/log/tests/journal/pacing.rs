@@ -19,7 +19,7 @@ fn acknowledged_end(log: &Log) -> Offset {
 }
 
 fn total(directory: &LogDirectory, counter: ShardCounter) -> u64 {
-    directory.report_traffic();
+    directory.scheduling().report_traffic();
     directory.metrics().snapshot().counter(counter)
 }
 

@@ -139,7 +139,7 @@ impl Rig {
     }
 
     fn acknowledged_size(&self) -> u64 {
-        let logs = self.directories.iter().flat_map(LogDirectory::logs);
+        let logs = self.directories.iter().flat_map(|it| it.open_logs().all());
         logs.map(|it| it.inner.write_state().acknowledged()).sum()
     }
 
@@ -184,7 +184,7 @@ fn on_disk<T: 'static>(
                 ring_size_max: 256 << 20,
                 ..OPTIONS
             };
-            directory.start_journal(options).await;
+            directory.journaling().start(options).await;
         }
         let rig = Rig {
             sim: world,

@@ -1,0 +1,104 @@
+//! Passes events to the scheduler of a log directory, and publishes its figures.
+
+pub(super) mod unwritten;
+
+use std::cell::{Ref, RefCell};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use ringlog_base::metrics::ShardCounter;
+use ringlog_runtime::io::Notify;
+use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
+
+use super::shared_disk::SharedDisk;
+use crate::log::directory_io::DirectoryIo;
+use crate::log::landmark::WritePath;
+use crate::log::log::LogInner;
+use crate::log::schedule::{DiskSizes, FixedRoute, Scheduler, Settings};
+use crate::log::{StatedLimits, UnwrittenBytes};
+use unwritten::OwnUnwritten;
+
+type LogScheduler = Scheduler<Weak<LogInner>>;
+
+pub(super) struct SchedulingOptions {
+    pub(super) stated_limits: StatedLimits,
+    pub(super) fixed_route: Option<FixedRoute>,
+    pub(super) is_unpaced: bool,
+    pub(super) write_window_max: usize,
+}
+
+/// One shard's scheduler in one log directory.
+pub struct Scheduling {
+    directory: Rc<DirectoryIo>,
+    unwritten: OwnUnwritten,
+    fixed_route: Option<FixedRoute>,
+    scheduler: RefCell<LogScheduler>,
+    pub(super) changed: Notify,
+    pub(super) disk: SharedDisk,
+}
+
+impl Scheduling {
+    pub(super) fn new(
+        directory: &Rc<DirectoryIo>,
+        disk: SharedDisk,
+        unwritten: UnwrittenBytes,
+        options: SchedulingOptions,
+    ) -> Scheduling {
+        let reactor = directory.reactor();
+        let sizes = *(disk.sizes).get_or_init(|| DiskSizes::default().with(options.stated_limits));
+        let settings = Settings {
+            sizes,
+            route: options.fixed_route,
+            paces_kill_safe_logs: !options.is_unpaced,
+            window_max: options.write_window_max as u64,
+            shard_count: reactor.shard_count().min(FULL_BUDGET_SHARDS_MAX) as u64,
+            ring_size: 0,
+            is_journal_free: false,
+        };
+        Scheduling {
+            scheduler: RefCell::new(Scheduler::new(settings, Arc::clone(&disk.round))),
+            changed: Notify::new(),
+            directory: Rc::clone(directory),
+            unwritten: OwnUnwritten::new(reactor.clone(), unwritten),
+            fixed_route: options.fixed_route,
+            disk,
+        }
+    }
+
+    pub(super) fn scheduler(&self) -> Ref<'_, LogScheduler> {
+        self.scheduler.borrow()
+    }
+
+    /// Tells the scheduler of an event. Its orders follow after what runs now, so that appends
+    /// which arrive together share a write.
+    pub(super) fn schedule<T>(&self, event: impl FnOnce(&mut LogScheduler) -> T) -> T {
+        let scheduler = &mut *self.scheduler.borrow_mut();
+        let outcome = event(scheduler);
+        self.unwritten.update(scheduler.totals());
+        self.changed.notify_all();
+        outcome
+    }
+
+    pub fn window_size(&self) -> usize {
+        self.scheduler().window() as usize
+    }
+
+    /// Brings the metrics of the disk and of the scheduler up to date.
+    pub fn report_traffic(&self) {
+        let now = self.directory.reactor().recent();
+        let counts = self.scheduler.borrow_mut().take_counts();
+        let transfers = self.directory.disk().take_transfers();
+        self.disk.count(transfers, counts.appended_size, now);
+        self.directory
+            .metrics()
+            .count(ShardCounter::DiskRounds, counts.round_count);
+        (0..counts.round_count)
+            .for_each(|_| self.directory.landmarks().count_path(|| WritePath::Round));
+        (self.directory.metrics()).count(ShardCounter::JournalPacedBytes, counts.paced_size);
+    }
+
+    /// Returns the counter of appended bytes that the disk has not written yet.
+    pub(super) fn unwritten(&self) -> &OwnUnwritten {
+        &self.unwritten
+    }
+}

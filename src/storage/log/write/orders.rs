@@ -1,0 +1,52 @@
+//! The task that asks the scheduler of a log directory for orders, and carries them out.
+
+use futures_lite::future::or;
+use ringlog_base::types::Monotonic;
+
+use super::{committer, placing, writer};
+use crate::log::LogDirectory;
+use crate::log::schedule::{Alarm, Order};
+use crate::log::shared_disk::SAMPLE_TIME;
+
+/// Carries out the scheduler's orders until the directory stops or fails.
+pub(in crate::log) async fn run(directory: LogDirectory) {
+    let (scheduling, reactor) = (directory.scheduling(), directory.reactor());
+    let mut reported_at = Monotonic(0);
+    while !directory.is_stopped() {
+        let now = reactor.now();
+        while !directory.has_failed()
+            && let Some((log, order)) = scheduling.schedule(|it| it.next(now))
+        {
+            let log = log.upgrade().expect("a dropped log leaves its scheduler");
+            match order {
+                Order::Journal(bytes) => writer::journal(&log, bytes, placing::journal),
+                Order::Cache(bytes) => writer::journal(&log, bytes, placing::cache),
+                Order::Write => writer::write(&log),
+                Order::Sync => reactor.spawn(committer::sync(log)).detach(),
+            }
+        }
+        let changed = scheduling.changed.notified();
+        directory.tail_budget().evict();
+        if now.since(reported_at) >= SAMPLE_TIME / 10 {
+            reported_at = now;
+            scheduling.report_traffic();
+        }
+        let alarm = scheduling.scheduler().alarm();
+        match alarm {
+            _ if directory.is_stopped() => {}
+            None => changed.await,
+            Some(Alarm {
+                at,
+                round_version: None,
+            }) => drop(reactor.timeout(at.since(now), changed).await),
+            Some(Alarm {
+                at,
+                round_version: Some(version),
+            }) => {
+                let changed = or(changed, scheduling.disk.round.changed_since(version));
+                reactor.timeout(at.since(now), changed).await;
+            }
+        }
+    }
+    scheduling.schedule(|it| it.close(reactor.now()));
+}
