@@ -66,6 +66,7 @@ async fn run(reactor: &Reactor, path: PathBuf, work: Work, count: u64) -> Durati
         topic_id: TopicId([1; 16]),
         config,
         on_progress: Rc::new(|_| {}),
+        producer_reset: None,
     };
     let (log, _) = Log::open(&directory, open).await.expect("open the log");
     let elapsed = match work {
@@ -118,9 +119,10 @@ fn append_one(log: &Log, batch: &Bytes) {
         state.log_end_offset += i64::from(header.last_offset_delta) + 1;
         base_offset
     };
-    log.append(BatchToAppend {
+    log.append(&BatchToAppend {
         head: header.head(base_offset, 0),
-        body: batch.slice(HEAD_SIZE..),
+        body: &batch[HEAD_SIZE..],
+        buffer: batch,
         base_offset,
         last_offset: base_offset + i64::from(header.last_offset_delta),
         max_timestamp: header.max_timestamp,

@@ -52,6 +52,7 @@ pub(crate) async fn open_with(
             topic_id: TopicId([7; 16]),
             config,
             on_progress: Rc::new(|_| {}),
+            producer_reset: None,
         },
     )
     .await?;
@@ -72,9 +73,10 @@ pub(crate) fn append_bytes(log: &Log, bytes: &Bytes, now: i64) {
     let header = BatchHeader::parse(bytes).unwrap();
     let base_offset = log.state().log_end_offset;
     log.state().log_end_offset += 1;
-    log.append(BatchToAppend {
+    log.append(&BatchToAppend {
         head: header.head(base_offset, 0),
-        body: bytes.slice(HEAD_SIZE..),
+        body: &bytes[HEAD_SIZE..],
+        buffer: bytes,
         base_offset,
         last_offset: base_offset,
         max_timestamp: now,

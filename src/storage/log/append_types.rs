@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ringlog_base::batch::{HEAD_SIZE, ValidatedBatch};
-use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
+use ringlog_base::types::{Offset, Timestamp};
 
 use crate::log::LogError;
 
@@ -15,37 +15,9 @@ pub struct AppendPlan {
     pub max_timestamp: Timestamp,
 }
 
-/// A validated batch with its offsets.
-#[derive(Clone, Debug)]
-pub struct BatchToAppend {
+/// A validated batch with its offsets. It borrows its memory, which other shards may share.
+pub struct BatchToAppend<'a> {
     /// First bytes of the batch, with its base offset and leader epoch filled in.
-    pub head: [u8; HEAD_SIZE],
-    /// The rest of the batch: a slice of the request's frame, not copied before the disk's buffer.
-    pub body: Bytes,
-    pub base_offset: Offset,
-    pub last_offset: Offset,
-    pub max_timestamp: Timestamp,
-}
-
-impl BatchToAppend {
-    pub fn size(&self) -> usize {
-        HEAD_SIZE + self.body.len()
-    }
-
-    pub(super) fn borrowed(&self) -> BorrowedBatch<'_> {
-        BorrowedBatch {
-            head: self.head,
-            body: &self.body,
-            buffer: &self.body,
-            base_offset: self.base_offset,
-            last_offset: self.last_offset,
-            max_timestamp: self.max_timestamp,
-        }
-    }
-}
-
-/// A [`BatchToAppend`] without its own reference to its memory, which other shards may share.
-pub struct BorrowedBatch<'a> {
     pub head: [u8; HEAD_SIZE],
     pub body: &'a [u8],
     /// Contains `body`. The log keeps a reference to it, unless it copies the body.
@@ -55,7 +27,7 @@ pub struct BorrowedBatch<'a> {
     pub max_timestamp: Timestamp,
 }
 
-impl BorrowedBatch<'_> {
+impl BatchToAppend<'_> {
     pub fn size(&self) -> usize {
         HEAD_SIZE + self.body.len()
     }
@@ -80,18 +52,6 @@ impl AppendPlan {
         AppendPlan {
             size: batch.size_in_bytes(),
             last_offset_delta: batch.header().last_offset_delta,
-            max_timestamp: batch.max_timestamp(),
-        }
-    }
-}
-
-impl BatchToAppend {
-    pub fn of(batch: &ValidatedBatch, base_offset: Offset, epoch: LeaderEpoch) -> Self {
-        BatchToAppend {
-            head: batch.head(base_offset, epoch),
-            body: batch.body(),
-            base_offset,
-            last_offset: base_offset + batch.offset_count() - 1,
             max_timestamp: batch.max_timestamp(),
         }
     }

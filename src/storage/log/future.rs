@@ -48,13 +48,14 @@ impl FutureLog {
             topic_id: source.topic_id(),
             config: source.inner.config.borrow().clone(),
             on_progress: Rc::new(|_| {}),
+            producer_reset: None,
         };
         let path = target
             .partitions()
             .path_aside(&options.partition.to_string(), FUTURE_SUFFIX);
         let name = path.file_name().unwrap_or_default().display().to_string();
-        let opened = open::open_at(target, options, path, None).await;
-        let opened = opened.map_err(|failure| failure.error().clone());
+        let opened = open::open_at(target, options, path).await;
+        let opened = opened.map_err(LogError::from);
         let opened = opened.inspect_err(|error| target.fail_if_flush(error));
         if opened.is_err() && !target.removes_nothing() {
             // The first error is reported, and the next startup deletes any leftovers.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::types::{Offset, TopicId, TopicIdPartition, TopicPartition, prefetch};
-use ringlog_formats::log_state::LogState;
+use ringlog_formats::log_state::{LogState, ProducerReset};
 use ringlog_runtime::io::{Notify, Reactor, Semaphore};
 
 use super::schedule::{Ends, Safety, Slot, WriteState};
@@ -34,6 +34,7 @@ pub struct OpenLog {
     pub topic_id: TopicId,
     pub config: LogConfig,
     pub on_progress: OnProgress,
+    pub producer_reset: Option<ProducerReset>,
 }
 
 impl OpenLog {
@@ -180,7 +181,9 @@ impl LogInner {
         let is_future = name.ends_with(FUTURE_SUFFIX.as_bytes());
         let (writes, replication) = moved.unwrap_or_else(|| {
             let writes = WriteState::new(state.log_end_offset, promise(&options.config));
-            (writes, ReplicationState::default())
+            let replication = ReplicationState::default();
+            replication.producer_reset.set(options.producer_reset);
+            (writes, replication)
         });
         Rc::new_cyclic(|log| LogInner {
             is_future,

@@ -96,7 +96,7 @@ pub(crate) mod tests;
 mod write;
 mod zero_copy;
 
-pub use append_types::{AppendPlan, BatchToAppend, BorrowedBatch, LogProgress, OnProgress};
+pub use append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
 pub use broken_rule::BrokenRule;
 pub use cleaner::{BrokenCleaning, CleanReport, CleanRequest, CleanerResources};
 pub(crate) use cleaner::{CLEANED, SWAP_MANIFEST};

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{
-    LogState, ProducerReset, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
+    LogState, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
     encode_partition_metadata,
 };
 use ringlog_runtime::io::{Boxed, File, IoClass};
@@ -73,19 +73,6 @@ struct Opening<'a> {
     is_changed: bool,
     claim: Claim,
     truncated: TruncatedFiles,
-    producer_reset: Option<ProducerReset>,
-}
-
-/// See [`Log::open`].
-async fn open(
-    directory: &LogDirectory,
-    options: OpenLog,
-    producer_reset: Option<ProducerReset>,
-) -> Result<(Log, RecoveryReport), OpenError> {
-    let path = directory.path().join(options.partition.to_string());
-    let key = options.key();
-    let opened = open_at(directory, options, path.clone(), producer_reset).await;
-    opened.inspect_err(|_| directory.journaling().failed_to_open(key, &path))
 }
 
 /// Opens the log in `path`, which is in `directory`.
@@ -93,11 +80,9 @@ pub(super) fn open_at(
     directory: &LogDirectory,
     options: OpenLog,
     path: PathBuf,
-    producer_reset: Option<ProducerReset>,
 ) -> Boxed<'_, Result<(Log, RecoveryReport), OpenError>> {
     Box::pin(async move {
         let mut opening = Opening::new(directory, &options, path);
-        opening.producer_reset = producer_reset;
         directory.check_takes(&opening.path).await?;
         let (file, newest) = match opening.lock_and_list().await? {
             Some((file, newest)) => (Some(file), newest),
@@ -144,7 +129,6 @@ pub(super) fn open_at(
             .remove_later(Duration::ZERO, Target::Files(leftovers), Vec::new());
         let contents = (state, core);
         let log = LogInner::new(directory, options, path, contents, checkpoint_file, None);
-        log.replication.producer_reset.set(producer_reset);
         log.truncated.replace(truncated);
         let found = match slot {
             _ if is_new => Found::New,
@@ -237,7 +221,6 @@ impl<'a> Opening<'a> {
             is_changed: false,
             claim: Claim::default(),
             truncated: TruncatedFiles::default(),
-            producer_reset: None,
         }
     }
 
@@ -548,7 +531,7 @@ impl<'a> Opening<'a> {
             end_offset: Offset::MAX,
             index_interval_bytes: self.options.config.index_interval_bytes,
             gaps_end: scan.gaps_end,
-            producer_reset: self.producer_reset,
+            producer_reset: self.options.producer_reset,
             aborted: RefCell::new(std::mem::take(&mut scan.aborted)),
         };
         let index = scan.index.take();
@@ -680,23 +663,18 @@ fn replay(log: &Rc<LogInner>, claim: Claim, report: &mut RecoveryReport) {
 impl Log {
     /// Opens a log. Creates it if it does not exist, and recovers it unless it was stopped cleanly.
     ///
-    /// Returns [`LogError::Corrupt`], and changes nothing, if a torn write cannot explain the
+    /// Fails with [`LogError::Corrupt`], and changes nothing, if a torn write cannot explain the
     /// files.
     pub async fn open(
         directory: &LogDirectory,
         options: OpenLog,
-    ) -> Result<(Log, RecoveryReport), LogError> {
-        let opened = Log::open_with_cause(directory, options, None).await;
-        opened.map_err(|failure| failure.error().clone())
-    }
-
-    /// Opens a log like [`Log::open`], and classifies a failure by its remedy.
-    pub async fn open_with_cause(
-        directory: &LogDirectory,
-        options: OpenLog,
-        producer_reset: Option<ProducerReset>,
     ) -> Result<(Log, RecoveryReport), OpenError> {
-        let opened = open(directory, options, producer_reset).await;
-        opened.inspect_err(|failure| directory.fail_if_flush(failure.error()))
+        let path = directory.path().join(options.partition.to_string());
+        let key = options.key();
+        let opened = open_at(directory, options, path.clone()).await;
+        opened.inspect_err(|failure| {
+            directory.journaling().failed_to_open(key, &path);
+            directory.fail_if_flush(failure.error());
+        })
     }
 }

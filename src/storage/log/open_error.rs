@@ -40,3 +40,9 @@ impl From<LogError> for OpenError {
         OpenError::Other(error)
     }
 }
+
+impl From<OpenError> for LogError {
+    fn from(failure: OpenError) -> LogError {
+        failure.error().clone()
+    }
+}

@@ -150,6 +150,7 @@ async fn open(reactor: &Reactor, settings: &Settings) -> Result<(LogDirectory, L
         topic_id: settings.topic_id,
         config: settings.config.clone(),
         on_progress: Rc::new(|_| {}),
+        producer_reset: None,
     };
     let (log, _) = Log::open(&directory, options).await?;
     Ok((directory, log))
@@ -238,9 +239,10 @@ async fn append_some(reactor: &Reactor, log: &Log) {
         let epoch = log.state().epochs.latest_epoch().unwrap_or(0);
         let base_offset = log.state().log_end_offset;
         log.state().log_end_offset += 1;
-        log.append(BatchToAppend {
+        log.append(&BatchToAppend {
             head: header.head(base_offset, epoch),
-            body: bytes.slice(HEAD_SIZE..),
+            body: &bytes[HEAD_SIZE..],
+            buffer: &bytes,
             base_offset,
             last_offset: base_offset,
             max_timestamp: now,

@@ -336,9 +336,10 @@ impl Actor {
             state.log_end_offset = last_offset + 1;
         }
         let head = header.head(base_offset, leader_epoch);
-        self.log.append(BatchToAppend {
+        self.log.append(&BatchToAppend {
             head,
-            body: bytes.slice(HEAD_SIZE..),
+            body: &bytes[HEAD_SIZE..],
+            buffer: &bytes,
             base_offset,
             last_offset,
             max_timestamp: header.max_timestamp,
@@ -651,9 +652,11 @@ async fn open(reactor: &Reactor, shared: &Rc<Shared>) -> Result<(LogDirectory, L
             topic_id: TopicId([7; 16]),
             config: shared.config.clone(),
             on_progress: Rc::new(move |progress| told.model.borrow_mut().progressed(&progress)),
+            producer_reset: None,
         },
     )
-    .await;
+    .await
+    .map_err(LogError::from);
     if let Err(error @ LogError::Corrupt { .. }) = &opened {
         panic!(
             "a crash was taken for corruption: {error}; {:?}",

@@ -58,8 +58,10 @@ impl MetadataLog {
                 ..LogConfig::default()
             },
             on_progress: std::rc::Rc::new(move |_| told.notify_all()),
+            producer_reset: None,
         };
-        let (log, _) = Log::open(directory, open).await.map_err(metadata_error)?;
+        let opened = Log::open(directory, open).await;
+        let (log, _) = opened.map_err(|failure| metadata_error(failure.into()))?;
         Ok(MetadataLog {
             log,
             progress,
@@ -203,8 +205,15 @@ impl MetadataLog {
             state.epochs.assign(EPOCH, base_offset);
             state.log_end_offset += batch.offset_count();
         }
-        self.log
-            .append(BatchToAppend::of(batch, base_offset, EPOCH));
+        let body = batch.body();
+        self.log.append(&BatchToAppend {
+            head: batch.head(base_offset, EPOCH),
+            body: &body,
+            buffer: &body,
+            base_offset,
+            last_offset: base_offset + batch.offset_count() - 1,
+            max_timestamp: batch.max_timestamp(),
+        });
         self.end_offset()
     }
 }

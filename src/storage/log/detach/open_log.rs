@@ -185,6 +185,7 @@ impl DetachedLog {
             topic_id: self.topic_id,
             config: self.config,
             on_progress,
+            producer_reset: None,
         };
         let contents = (self.state, self.core.attach(directory, &segments));
         let checkpoint = self.checkpoint.attach(directory.disk());

@@ -20,7 +20,7 @@ use crate::log::log::LogInner;
 use crate::log::replay::mixed::can_tear_into_gap;
 use crate::log::write::roll::{self, RELATIVE_OFFSET_MAX};
 use crate::log::write::transactional;
-use crate::log::{AppendPlan, BorrowedBatch, Log, LogError, checkpoint, replay_with_aborts};
+use crate::log::{AppendPlan, BatchToAppend, Log, LogError, checkpoint, replay_with_aborts};
 
 /// The most offsets that one call may advance. Each 2^31 of a gap cost a segment.
 const SPAN_MAX: i64 = 1 << 41;
@@ -289,7 +289,7 @@ pub(in crate::log) fn append_batches(
         if batch.is_transactional() {
             transactional::applied(log, aborted);
         }
-        let placed = BorrowedBatch {
+        let placed = BatchToAppend {
             head: batch.head(batch.base_offset, batch.partition_leader_epoch),
             body: &batch.bytes()[HEAD_SIZE..],
             buffer: owner,

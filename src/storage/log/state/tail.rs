@@ -12,7 +12,7 @@ use ringlog_runtime::io::{BufferFiller, WRITE_UNIT};
 
 use crate::log::schedule::{Mark, Run};
 use crate::log::segment::Segment;
-use crate::log::{BorrowedBatch, PREDICTED_SIZE_MIN, ReadBatches, ReadRequest, ReadSource, Rest};
+use crate::log::{BatchToAppend, PREDICTED_SIZE_MIN, ReadBatches, ReadRequest, ReadSource, Rest};
 
 /// A body up to this size is copied into a chunk. A slice would pin its request's frame, which may
 /// be far larger, and a response would need two buffers for few bytes.
@@ -115,7 +115,7 @@ impl Tail {
 
     pub(in crate::log) fn push(
         &mut self,
-        batch: &BorrowedBatch<'_>,
+        batch: &BatchToAppend<'_>,
         segment: Rc<Segment>,
         position: u64,
         bytes: u64,

@@ -268,9 +268,10 @@ fn append_ten(reactor: &Reactor, log: &Log) {
     log.prepare_append(&plan, now);
     let base_offset = log.state().log_end_offset;
     log.state().log_end_offset += 10;
-    log.append(BatchToAppend {
+    log.append(&BatchToAppend {
         head: header.head(base_offset, 0),
-        body: bytes.slice(HEAD_SIZE..),
+        body: &bytes[HEAD_SIZE..],
+        buffer: &bytes,
         base_offset,
         last_offset: base_offset + 9,
         max_timestamp: now,

@@ -416,6 +416,7 @@ fn after_a_clean_stop_records_of_time_zero_are_not_read_again() {
             topic_id: TopicId([7; 16]),
             config: config(),
             on_progress: Rc::new(|_| {}),
+            producer_reset: None,
         };
         let (log, report) = Log::open(&directory, options).await.unwrap();
         assert_eq!(log.state().log_end_offset, 4);

@@ -84,12 +84,12 @@ async fn open_broken_directory(reactor: &Reactor, broken_rule: Option<BrokenRule
 
 async fn try_open(directory: &LogDirectory, config: LogConfig) -> Result<Log, LogError> {
     let opened = Log::open(directory, open_options(config)).await;
-    opened.map(|(log, _)| log)
+    Ok(opened?.0)
 }
 
 /// Returns whether the log, which must fail to open, can be recovered by removing its checkpoint.
 async fn can_be_cut(directory: &LogDirectory, config: LogConfig) -> bool {
-    let opened = Log::open_with_cause(directory, open_options(config), None).await;
+    let opened = Log::open(directory, open_options(config)).await;
     opened.err().expect("the log does not open").can_be_cut()
 }
 
@@ -99,6 +99,7 @@ fn open_options(config: LogConfig) -> OpenLog {
         topic_id: TopicId([7; 16]),
         config,
         on_progress: Rc::new(|_| {}),
+        producer_reset: None,
     }
 }
 
@@ -109,6 +110,7 @@ async fn open_log(directory: &LogDirectory, topic: &str, config: LogConfig) -> L
         topic_id: TopicId([topic.as_bytes()[0]; 16]),
         config,
         on_progress: Rc::new(|_| {}),
+        producer_reset: None,
     };
     Log::open(directory, options).await.unwrap().0
 }
@@ -180,9 +182,10 @@ fn append_bytes(log: &Log, bytes: Bytes, epoch: LeaderEpoch, now: Timestamp) -> 
         state.log_end_offset += 1;
         offset
     };
-    log.append(BatchToAppend {
+    log.append(&BatchToAppend {
         head: header.head(offset, epoch),
-        body: bytes.slice(HEAD_SIZE..),
+        body: &bytes[HEAD_SIZE..],
+        buffer: &bytes,
         base_offset: offset,
         last_offset: offset,
         max_timestamp: header.max_timestamp,

@@ -41,8 +41,11 @@ async fn open_promoted(reactor: &Reactor, offset: Offset) -> (LogDirectory, Log)
         leader_epoch: FIRST_LOCAL_EPOCH,
         offset,
     };
-    let opened =
-        Log::open_with_cause(&directory, open_options(small_segments()), Some(reset)).await;
+    let options = OpenLog {
+        producer_reset: Some(reset),
+        ..open_options(small_segments())
+    };
+    let opened = Log::open(&directory, options).await;
     (
         directory,
         opened.map_err(|it| it.error().clone()).unwrap().0,

@@ -7,11 +7,11 @@ use ringlog_base::types::{Monotonic, Timestamp};
 
 use super::{roll, transactional, writer};
 use crate::log::log::LogInner;
-use crate::log::{AppendPlan, BatchToAppend, BorrowedBatch, Log};
+use crate::log::{AppendPlan, BatchToAppend, Log};
 
 impl LogInner {
     /// Adds a batch to the active segment, whose size and offset limits must allow it.
-    pub(in crate::log) fn push(self: &Rc<LogInner>, batch: &BorrowedBatch<'_>) {
+    pub(in crate::log) fn push(self: &Rc<LogInner>, batch: &BatchToAppend<'_>) {
         assert!(
             batch.last_offset >= batch.base_offset,
             "a batch has records"
@@ -55,12 +55,7 @@ impl Log {
     /// Appends a batch at the log end. It is written and flushed after this call returns. A failed
     /// or closed log ignores the batch. A transactional batch or a marker also updates
     /// [`Log::state`], which therefore must not be borrowed.
-    pub fn append(&self, batch: BatchToAppend) {
-        self.append_borrowed(&batch.borrowed());
-    }
-
-    /// Like [`Log::append`].
-    pub fn append_borrowed(&self, batch: &BorrowedBatch<'_>) {
+    pub fn append(&self, batch: &BatchToAppend<'_>) {
         if self.inner.check_open().is_err() {
             return;
         }

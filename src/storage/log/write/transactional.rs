@@ -5,18 +5,18 @@ use std::rc::Rc;
 use ringlog_base::batch::{BatchHeader, BatchView, Decompressor, HEAD_SIZE, HEADER_SIZE};
 use ringlog_formats::log_state::AbortedTransaction;
 
-use crate::log::BorrowedBatch;
+use crate::log::BatchToAppend;
 use crate::log::aborts::aborted;
 use crate::log::log::LogInner;
 use crate::log::replay::batches::{replay_data, replay_marker};
 
-/// The position of the low byte of a batch's attributes in [`BorrowedBatch::body`].
+/// The position of the low byte of a batch's attributes in [`BatchToAppend::body`].
 const ATTRIBUTES_AT: usize = 22 - HEAD_SIZE;
 const TRANSACTIONAL: u8 = 1 << 4;
 
 /// Updates the producers for a leader's batch. The leader itself applies only the batches whose
 /// sequence it has checked, and so neither markers nor a coordinator's batches.
-pub(in crate::log) fn appending(log: &Rc<LogInner>, batch: &BorrowedBatch<'_>) {
+pub(in crate::log) fn appending(log: &Rc<LogInner>, batch: &BatchToAppend<'_>) {
     let attributes = batch.body.get(ATTRIBUTES_AT).copied().unwrap_or(0);
     if attributes & TRANSACTIONAL == 0 || batch.size() < HEADER_SIZE {
         return;

@@ -184,9 +184,9 @@ impl Core {
             self.not_opened(partition, &name, &reason);
             return Ok(());
         };
-        let open = || self.open_log(partition, name.clone(), &config);
         let reset = image.producer_reset(partition);
-        let (log, mut report) = match open_with_retries(&directory, open, reset, work).await {
+        let open = || self.open_log(partition, name.clone(), &config, reset);
+        let (log, mut report) = match open_with_retries(&directory, open, work).await {
             Ok(opened) => opened,
             Err(failure) => return self.open_failed(partition, &name, &directory, &failure),
         };
@@ -293,12 +293,14 @@ impl Core {
         partition: TopicIdPartition,
         name: TopicPartition,
         config: &TopicConfig,
+        producer_reset: Option<ProducerReset>,
     ) -> OpenLog {
         OpenLog {
             partition: name,
             topic_id: partition.topic_id,
             config: log_config(&self.config, config),
             on_progress: self.on_progress(partition),
+            producer_reset,
         }
     }
 
@@ -441,13 +443,12 @@ fn absence(directory: &LogDirectory, name: &TopicPartition) -> String {
 async fn open_with_retries(
     directory: &LogDirectory,
     options: impl Fn() -> OpenLog,
-    producer_reset: Option<ProducerReset>,
     work: Work,
 ) -> Result<(Log, RecoveryReport), OpenError> {
     let _running = directory.metrics().begin_work(BackgroundWork::Recovery);
     let mut wait = directory.space().wait();
     loop {
-        let opening = Log::open_with_cause(directory, options(), producer_reset);
+        let opening = Log::open(directory, options());
         match directory.working(work, opening).await {
             Err(failure) if wait.should_repeat(failure.error()).await => {}
             outcome => return outcome,

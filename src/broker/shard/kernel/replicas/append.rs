@@ -9,7 +9,7 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 use ringlog_formats::log_state::TransactionStatus;
 use ringlog_machines::partition::Acks;
-use ringlog_storage::log::{AppendPlan, BorrowedBatch, Log};
+use ringlog_storage::log::{AppendPlan, BatchToAppend, Log};
 
 use super::replica::{ProduceResult, Replica};
 use crate::shard::kernel::core::Core;
@@ -144,9 +144,9 @@ impl<'a> BatchRef<'a> {
         }
     }
 
-    pub(super) fn to_append(self, base_offset: Offset, epoch: LeaderEpoch) -> BorrowedBatch<'a> {
+    pub(super) fn to_append(self, base_offset: Offset, epoch: LeaderEpoch) -> BatchToAppend<'a> {
         assert_eq!(self.bytes.len(), self.header.size_in_bytes());
-        BorrowedBatch {
+        BatchToAppend {
             head: self.header.head(base_offset, epoch),
             body: &self.bytes[HEAD_SIZE..],
             buffer: self.buffer,

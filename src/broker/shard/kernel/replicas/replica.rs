@@ -447,8 +447,7 @@ impl Replica {
                 self.recipients.borrow().get(ticket).appended();
                 // First, so that the followers work while this shard writes.
                 self.outgoing_lanes.wake();
-                self.log
-                    .append_borrowed(&batch.to_append(base_offset, leader_epoch));
+                self.log.append(&batch.to_append(base_offset, leader_epoch));
             }
             LeaderEffect::Complete {
                 ticket,

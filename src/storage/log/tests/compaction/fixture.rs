@@ -65,9 +65,10 @@ pub(super) fn put_bytes(log: &Log, bytes: &Bytes) {
         false => replay_batch(&mut Decompressor::new(), &placed, &mut log.state()),
     }
     log.state().log_end_offset = placed.next_offset();
-    log.append(BatchToAppend {
+    log.append(&BatchToAppend {
         head,
-        body,
+        body: &body,
+        buffer: &body,
         base_offset,
         last_offset: placed.last_offset(),
         max_timestamp: header.max_timestamp,

@@ -201,7 +201,7 @@ impl Life {
         let future = FutureLog::create(&self.log, &target).await.unwrap();
         future.complete().await.unwrap();
         let path = future.copy().inner.path.clone();
-        let opened = open::open_at(&target, open_options(model_config()), path, None).await;
+        let opened = open::open_at(&target, open_options(model_config()), path).await;
         self.check(&opened.ok().unwrap().0).await;
     }
 }

@@ -89,6 +89,7 @@ impl World {
                 ..LogConfig::default()
             },
             on_progress: self.on_progress(index),
+            producer_reset: None,
         };
         Log::open(directory, options).await.unwrap().0
     }
