@@ -115,11 +115,8 @@ impl OffsetFiles {
 
     async fn read_offsets(&self, name: &str) -> BTreeMap<TopicPartition, Offset> {
         let path = self.directory.path().join(name);
-        let read = self
-            .directory
-            .disk()
-            .read_file(&path, SMALL_FILE_SIZE_MAX)
-            .await;
+        let disk = self.directory.disk();
+        let read = disk.read_file(&path, SMALL_FILE_SIZE_MAX).await;
         let text = read.unwrap_or_default();
         decode_offsets(&String::from_utf8_lossy(&text)).unwrap_or_default()
     }

@@ -51,10 +51,8 @@ impl PartitionDirectories {
 
     /// Returns the newest checkpoint of a log that is not open, or `None` if it cannot be read.
     pub async fn peek_checkpoint(&self, log: &Path) -> Option<(LogState, JournalLink)> {
-        let read = self
-            .directory
-            .disk()
-            .read_file(&log.join(CHECKPOINT_FILE), SMALL_FILE_SIZE_MAX);
+        let disk = self.directory.disk();
+        let read = disk.read_file(&log.join(CHECKPOINT_FILE), SMALL_FILE_SIZE_MAX);
         let found = FoundCheckpoints::of(&read.await.ok()?);
         Some((found.newest?.0.state, found.link))
     }

@@ -58,9 +58,8 @@ impl Quarantines {
     /// Finds the copies that earlier processes left. The directory scan reports an unreadable
     /// directory.
     pub(super) async fn find(&self) {
-        let entries = self
-            .directory
-            .disk()
+        let disk = self.directory.disk();
+        let entries = disk
             .list_dir(self.directory.path())
             .await
             .unwrap_or_default();

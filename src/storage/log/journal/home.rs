@@ -14,6 +14,7 @@ use ringlog_formats::log_state::journal::parse_ring_name;
 use ringlog_formats::log_state::{MetaProperties, journal_folder};
 use ringlog_runtime::io::{Caveat, DirEntry, Disk, DiskFacts, FileLock, WriteCache};
 
+use super::backlog::Backlog;
 use super::load::read_ends;
 use super::owner::OWNER_FILE;
 use crate::log::directory_io::DirectoryIo;
@@ -85,11 +86,13 @@ impl JournalFolder {
         }
     }
 
+    fn with_backlog<T>(&self, body: impl FnOnce(&mut Backlog) -> T) -> T {
+        self.journals.with(self.directory.path(), body)
+    }
+
     /// Returns the place that the directory's journals have now.
     pub(super) async fn home(&self) -> Result<Rc<Home>, LogError> {
-        let folder = self
-            .journals
-            .with(self.directory.path(), |it| it.folder.clone());
+        let folder = self.with_backlog(|it| it.folder.clone());
         let own = |path: &Path| Home {
             path: path.to_owned(),
             disk: self.directory.disk().clone(),
@@ -104,9 +107,8 @@ impl JournalFolder {
         if let Some(home) = known.borrow().as_ref().filter(|it| it.path == path) {
             return Ok(Rc::clone(home));
         }
-        let disk = self
-            .directory
-            .reactor()
+        let reactor = self.directory.reactor();
+        let disk = reactor
             .disk()
             .for_directory(self.directory.metrics().clone());
         let failed = |error| LogError::io(&path, error);
@@ -234,12 +236,8 @@ impl JournalFolder {
 
     /// Locks a folder, and makes it the place of all shards' journals.
     async fn take_folder(&self, folder: &Path) -> Result<(), LogError> {
-        let lock = match self
-            .directory
-            .disk()
-            .lock_file(&folder.join(LOCK_FILE))
-            .await
-        {
+        let disk = self.directory.disk();
+        let lock = match disk.lock_file(&folder.join(LOCK_FILE)).await {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 return Err(unusable(
                     folder,
@@ -251,8 +249,7 @@ impl JournalFolder {
         self.lock.replace(Some(lock));
         let has_rings = self.has_rings(folder).await?;
         let taken = Some(folder.to_owned());
-        self.journals
-            .with(self.directory.path(), |it| it.folder = taken);
+        self.with_backlog(|it| it.folder = taken);
         self.own_folder(folder, has_rings).await
     }
 
@@ -339,10 +336,7 @@ impl JournalFolder {
 
     /// Removes the folder once `meta.properties` no longer names it. It may have other files.
     async fn remove(&self) {
-        let Some(folder) = self
-            .journals
-            .with(self.directory.path(), |it| it.folder.take())
-        else {
+        let Some(folder) = self.with_backlog(|it| it.folder.take()) else {
             return;
         };
         // A file that remains makes the folder's removal fail.

@@ -14,6 +14,7 @@ use ringlog_formats::log_state::journal_link::{FrameSet, RETIRED_FILE, RetiredJo
 use ringlog_formats::log_state::ring_ends::{RING_ENDS_FILE, RingEnds, outdated_journal};
 use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 
+use super::backlog::Backlog;
 use super::home::{Home, JournalFolder, list_files};
 use crate::log::directory_io::DirectoryIo;
 use crate::log::partitions::PartitionDirectories;
@@ -49,6 +50,10 @@ impl OldJournals {
         }
     }
 
+    pub(super) fn with_backlog<T>(&self, body: impl FnOnce(&mut Backlog) -> T) -> T {
+        self.journals.with(self.directory.path(), body)
+    }
+
     /// Reads this shard's share of the old journals. Every shard calls it before any opens a log.
     pub async fn load(&self) -> Result<(), LogError> {
         let reactor = self.directory.reactor();
@@ -74,7 +79,7 @@ impl OldJournals {
         };
         let rings = ring_files.iter().filter_map(|it| parse_ring_name(&it.name));
         let shards: BTreeSet<_> = rings.map(|(shard, _)| shard).collect();
-        self.journals.with(self.directory.path(), |backlog| {
+        self.with_backlog(|backlog| {
             backlog.has_old_files |= !shards.is_empty();
             backlog.unclaimed.extend(names.filter_map(FrameSet::parse));
         });
@@ -82,9 +87,7 @@ impl OldJournals {
             let path = self.directory.path().join(RETIRED_FILE);
             let read = self.directory.disk().read_file(&path, FILE_SIZE_MAX).await;
             match RetiredJournal::decode_all(&read.map_err(|error| LogError::io(&path, error))?) {
-                Some(retired) => self
-                    .journals
-                    .with(self.directory.path(), |it| it.retired = retired),
+                Some(retired) => self.with_backlog(|it| it.retired = retired),
                 None if is_own(0) => logging::warn!(path = %path.display(),
                     "ignoring this corrupt file; a partition that has been absent since a crash \
                      may be offline when it returns"),
@@ -135,7 +138,7 @@ impl OldJournals {
         let journal = header.id();
         if header.has_cached_ring == Some(true) && cached.is_none() {
             // A crash while the journal is removed leaves its direct ring.
-            let is_retired = self.journals.with(self.directory.path(), |backlog| {
+            let is_retired = self.with_backlog(|backlog| {
                 backlog.half_removed.insert(shard);
                 backlog.retired.iter().any(|it| it.id == journal)
             });
@@ -149,7 +152,7 @@ impl OldJournals {
             return Err(LogError::io(direct.path(), Error::other(text)));
         }
         // A log must not take a partly read journal for a whole one.
-        self.journals.with(self.directory.path(), |backlog| {
+        self.with_backlog(|backlog| {
             backlog.journals.insert(shard, journal);
             for (ring, scan) in Ring::ALL.into_iter().zip(scans) {
                 for (partition, batch) in scan.finish() {

@@ -65,11 +65,8 @@ impl OldJournals {
         self.record_retired(&entries).await?;
         self.remove_rings().await?;
         // It may not exist, and says nothing about later journals.
-        let _ = self
-            .directory
-            .disk()
-            .remove_file(&path.join(RING_ENDS_FILE))
-            .await;
+        let disk = self.directory.disk();
+        let _ = disk.remove_file(&path.join(RING_ENDS_FILE)).await;
         journals.with(path, |backlog| {
             backlog.has_old_files = false;
             backlog.journals.clear();
@@ -100,8 +97,7 @@ impl OldJournals {
                 continue;
             }
             let path = log.join(UNREPLAYED_FILE);
-            self.journals
-                .with(self.directory.path(), |it| it.unopened.insert(log));
+            self.with_backlog(|it| it.unopened.insert(log));
             match self.save_batches(&path, &entry.batches).await {
                 // The partition was deleted or quarantined meanwhile.
                 Err(error) if error.is_not_found() => continue,
@@ -115,10 +111,7 @@ impl OldJournals {
         if !is_kept {
             self.save_batches(&self.directory.path().join(set.file_name()), &entry.batches)
                 .await?;
-            if self
-                .journals
-                .with(self.directory.path(), |it| it.unclaimed.insert(set))
-            {
+            if self.with_backlog(|it| it.unclaimed.insert(set)) {
                 self.report_unclaimed(set);
             }
         }
@@ -129,12 +122,8 @@ impl OldJournals {
     /// If a killed process left the newest slot unflushed, a power loss would restore the link.
     async fn sync_checkpoint(&self, log: &Path) -> Result<bool, LogError> {
         let path = log.join(CHECKPOINT_FILE);
-        let Ok(file) = self
-            .directory
-            .disk()
-            .open(&path, OpenOptions::default())
-            .await
-        else {
+        let disk = self.directory.disk();
+        let Ok(file) = disk.open(&path, OpenOptions::default()).await else {
             return Ok(false);
         };
         let synced = file.sync_data().await;
@@ -156,7 +145,7 @@ impl OldJournals {
     }
 
     async fn record_retired(&self, entries: &BTreeMap<FrameSet, Entry>) -> Result<(), LogError> {
-        let retired = self.journals.with(self.directory.path(), |backlog| {
+        let retired = self.with_backlog(|backlog| {
             let ids = backlog
                 .journals
                 .values()
@@ -175,8 +164,7 @@ impl OldJournals {
                 RetiredJournal::encode_all(&retired),
             );
             self.space.wait().write_file(&path, &contents).await?;
-            self.journals
-                .with(self.directory.path(), |it| it.retired = retired);
+            self.with_backlog(|it| it.retired = retired);
         }
         self.directory.check_works()
     }
@@ -195,7 +183,7 @@ impl OldJournals {
             .iter()
             .filter(|it| it.size > JOURNAL_HEADER_SIZE as u64);
         let mut unread: BTreeSet<_> = used.filter_map(|it| journal_shard(&it.name)).collect();
-        self.journals.with(self.directory.path(), |it| {
+        self.with_backlog(|it| {
             unread.retain(|shard| {
                 !it.journals.contains_key(shard) && !it.half_removed.contains(shard)
             });
@@ -214,10 +202,7 @@ impl OldJournals {
 
     /// Logs the files of batches that no log has claimed at this startup either.
     pub(super) fn report_all_unclaimed(&self) {
-        for set in self
-            .journals
-            .with(self.directory.path(), |it| it.unclaimed.clone())
-        {
+        for set in self.with_backlog(|it| it.unclaimed.clone()) {
             self.report_unclaimed(set);
         }
     }
@@ -234,7 +219,7 @@ impl OldJournals {
 
     /// Gives up the batches of partitions that were deleted, or reassigned to other brokers.
     pub async fn release_batches_where(&self, is_gone: impl Fn(&TopicIdPartition) -> bool) {
-        let files: Vec<_> = self.journals.with(self.directory.path(), |backlog| {
+        let files: Vec<_> = self.with_backlog(|backlog| {
             for (set, entry) in &mut backlog.entries {
                 entry.is_obsolete |= is_gone(&set.partition);
             }
@@ -254,7 +239,7 @@ impl OldJournals {
         &self,
         is_selected: impl Fn(&TopicIdPartition) -> bool,
     ) -> Result<BTreeSet<TopicIdPartition>, LogError> {
-        let mut journaled: BTreeSet<_> = self.journals.with(self.directory.path(), |backlog| {
+        let mut journaled: BTreeSet<_> = self.with_backlog(|backlog| {
             let sets = backlog.entries.keys().chain(&backlog.unclaimed);
             sets.map(|it| it.partition).filter(is_selected).collect()
         });
@@ -286,10 +271,8 @@ impl OldJournals {
             let Some(partition) = index else { continue };
             let path = self.directory.path().join(&entry.name);
             let metadata = path.join(PARTITION_METADATA);
-            let read = self
-                .directory
-                .disk()
-                .read_file(&metadata, PARTITION_METADATA_SIZE_MAX);
+            let disk = self.directory.disk();
+            let read = disk.read_file(&metadata, PARTITION_METADATA_SIZE_MAX);
             let text = match read.await {
                 Err(error) if error.raw_os_error() == Some(nix::libc::EIO) => {
                     return Err(LogError::io(&metadata, error));
@@ -309,10 +292,7 @@ impl OldJournals {
 
     /// Returns whether a log may still have saved batches, which older releases would ignore.
     pub(super) async fn has_saved_batches(&self) -> bool {
-        for log in self
-            .journals
-            .with(self.directory.path(), |it| it.unopened.clone())
-        {
+        for log in self.with_backlog(|it| it.unopened.clone()) {
             let is_saved = |it: &DirEntry| it.name == UNREPLAYED_FILE && it.size > 0;
             let may_have_batches = match self.directory.disk().list_dir(&log).await {
                 Ok(entries) => entries.iter().any(is_saved),

@@ -84,29 +84,6 @@ async fn search_start(
     Ok(segment.base_offset)
 }
 
-/// See [`Log::max_timestamp`].
-pub(in crate::log) async fn max_timestamp(
-    log: &Rc<LogInner>,
-    end_bound: Offset,
-) -> Result<Option<TimestampOffset>, LogError> {
-    'search: loop {
-        log.check_readable()?;
-        let generation = log.generation.get();
-        let mut latest: Option<TimestampOffset> = None;
-        // Newest first: timestamps usually increase, so only one segment is read.
-        for segment in segments(log).iter().rev() {
-            let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
-            match latest_in_segment(log, segment, end_bound, known).await {
-                Ok(found) => latest = found.or(latest),
-                Err(_) if may_be_replaced(log, segment, generation) => continue 'search,
-                Err(_) if is_lost(segment) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        return Ok(latest);
-    }
-}
-
 /// Returns a segment's first record with the largest timestamp below `end_bound`, or `None` if it
 /// is earlier than `known`. The index's maximum is used if its record is in the log and below the
 /// bound. Otherwise the batches are scanned.
@@ -443,6 +420,22 @@ impl Log {
         end_bound: Offset,
     ) -> Result<Option<TimestampOffset>, LogError> {
         let _read = self.inner.directory.cold_reads().begin();
-        max_timestamp(&self.inner, end_bound).await
+        let log = &self.inner;
+        'search: loop {
+            log.check_readable()?;
+            let generation = log.generation.get();
+            let mut latest: Option<TimestampOffset> = None;
+            // Newest first: timestamps usually increase, so only one segment is read.
+            for segment in segments(log).iter().rev() {
+                let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
+                match latest_in_segment(log, segment, end_bound, known).await {
+                    Ok(found) => latest = found.or(latest),
+                    Err(_) if may_be_replaced(log, segment, generation) => continue 'search,
+                    Err(_) if is_lost(segment) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            return Ok(latest);
+        }
     }
 }

@@ -52,26 +52,6 @@ pub(in crate::log) struct Paused {
     sealing: Permit,
 }
 
-/// See [`Log::truncate_to`].
-pub(in crate::log) async fn truncate_to(
-    log: &Rc<LogInner>,
-    offset: Offset,
-) -> Result<Offset, LogError> {
-    let _turn = log.replication.rewinding.acquire(1).await;
-    log.check_open()?;
-    let end = log.state.borrow().log_end_offset;
-    if offset >= end {
-        return Ok(end);
-    }
-    log.is_truncating.set(true);
-    let truncated = truncate(log, offset).await;
-    finish(log);
-    truncated.inspect_err(|error| {
-        log.note_corruption(error);
-        log.directory.fail(error);
-    })
-}
-
 pub(in crate::log) fn out_of_range(log: &LogInner, offset: Offset) -> LogError {
     LogError::OffsetOutOfRange {
         offset,
@@ -302,6 +282,19 @@ impl Log {
     /// Nothing may be appended until it returns. The remaining batches stay readable, and retries
     /// of them are still recognized.
     pub async fn truncate_to(&self, offset: Offset) -> Result<Offset, LogError> {
-        truncate_to(&self.inner, offset).await
+        let log = &self.inner;
+        let _turn = log.replication.rewinding.acquire(1).await;
+        log.check_open()?;
+        let end = log.state.borrow().log_end_offset;
+        if offset >= end {
+            return Ok(end);
+        }
+        log.is_truncating.set(true);
+        let truncated = truncate(log, offset).await;
+        finish(log);
+        truncated.inspect_err(|error| {
+            log.note_corruption(error);
+            log.directory.fail(error);
+        })
     }
 }

@@ -69,19 +69,6 @@ impl FutureSegment {
     }
 }
 
-/// See [`Log::expiry`].
-pub(in crate::log) async fn expiry(
-    log: &Rc<LogInner>,
-    high_watermark: Offset,
-    now: Option<Timestamp>,
-) -> Result<Expiry, LogError> {
-    let limits = Limits {
-        retention_ms: log.config.borrow().retention_ms,
-        retention_size: log.config.borrow().retention_size,
-    };
-    expiry_under(log, limits, high_watermark, now).await
-}
-
 /// Finds the segments that `limits` remove. Without `now`, only the size limit applies.
 pub(super) async fn expiry_under(
     log: &Rc<LogInner>,
@@ -264,27 +251,6 @@ pub(super) fn latest_time(
     }
 }
 
-/// See [`Log::raise_log_start`].
-pub(in crate::log) async fn raise_log_start(
-    log: &Rc<LogInner>,
-    offset: Offset,
-) -> Result<bool, LogError> {
-    log.check_open()?;
-    let offset = offset.min(log.state.borrow().log_end_offset);
-    if log.directory.breaks(BrokenRule::DropsAheadOfTheStart) {
-        let mut state = log.state.borrow_mut();
-        let moved = offset > state.log_start_offset;
-        state.raise_log_start(offset);
-        return Ok(moved);
-    }
-    let moved = log.checkpoint.want_start(offset);
-    // A concurrent call may have raised it without completing its checkpoint yet.
-    if offset > log.checkpoint.log_start_offset() {
-        checkpoint::advance(log).await?;
-    }
-    Ok(moved)
-}
-
 /// See [`Log::drop_old_segments`].
 pub(in crate::log) async fn drop_old_segments(
     log: &Rc<LogInner>,
@@ -420,13 +386,32 @@ impl Log {
         high_watermark: Offset,
         now: Option<Timestamp>,
     ) -> Result<Expiry, LogError> {
-        expiry(&self.inner, high_watermark, now).await
+        let log = &self.inner;
+        let limits = Limits {
+            retention_ms: log.config.borrow().retention_ms,
+            retention_size: log.config.borrow().retention_size,
+        };
+        expiry_under(log, limits, high_watermark, now).await
     }
 
     /// Raises the log start offset to `offset`, but not above the log end, and returns whether it
     /// rose. On return it is durable, and reads below it are rejected.
     pub async fn raise_log_start(&self, offset: Offset) -> Result<bool, LogError> {
-        raise_log_start(&self.inner, offset).await
+        let log = &self.inner;
+        log.check_open()?;
+        let offset = offset.min(log.state.borrow().log_end_offset);
+        if log.directory.breaks(BrokenRule::DropsAheadOfTheStart) {
+            let mut state = log.state.borrow_mut();
+            let moved = offset > state.log_start_offset;
+            state.raise_log_start(offset);
+            return Ok(moved);
+        }
+        let moved = log.checkpoint.want_start(offset);
+        // A concurrent call may have raised it without completing its checkpoint yet.
+        if offset > log.checkpoint.log_start_offset() {
+            checkpoint::advance(log).await?;
+        }
+        Ok(moved)
     }
 
     /// Deletes the segments that lie wholly below both `below` and the durable log start offset,

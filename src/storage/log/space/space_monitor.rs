@@ -124,10 +124,8 @@ impl DirectorySpace {
 
     /// Removes the reserve file, if it exists, and makes its blocks available.
     pub(in crate::log) async fn release_reserve_file(&self) {
-        let removed = self
-            .directory
-            .disk()
-            .remove_file(&self.directory.path().join(RESERVE_FILE));
+        let disk = self.directory.disk();
+        let removed = disk.remove_file(&self.directory.path().join(RESERVE_FILE));
         let is_removed = removed.await.is_ok();
         self.budget().set_needs_reserve_file(true);
         if is_removed {
