@@ -31,7 +31,6 @@ pub(super) struct SchedulingOptions {
 pub struct Scheduling {
     directory: Rc<DirectoryIo>,
     unwritten: OwnUnwritten,
-    fixed_route: Option<FixedRoute>,
     scheduler: RefCell<LogScheduler>,
     pub(super) changed: Notify,
     pub(super) disk: SharedDisk,
@@ -60,7 +59,6 @@ impl Scheduling {
             changed: Notify::new(),
             directory: Rc::clone(directory),
             unwritten: OwnUnwritten::new(reactor.clone(), unwritten),
-            fixed_route: options.fixed_route,
             disk,
         }
     }
