@@ -17,11 +17,18 @@ Fact = tuple[str, str]
 FORMAT_VERSION = 61
 
 SEPARATOR = " | "
+# Precedes the name of a type that appears in a signature, but has no public path.
+UNEXPORTED = "_::"
 TYPE_KINDS = ("struct", "enum", "union", "trait", "type_alias")
 # Traits that stable code cannot rely on a type to implement.
 IGNORED_TRAITS = ("Drop", "Freeze", "UnsafeUnpin", "TrivialClone")
 # Names that the standard library uses in several modules.
 AMBIGUOUS_NAMES = ("Error", "Result", "Write", "Iter", "IntoIter", "Ordering", "Range")
+
+
+def is_hidden(item: Json) -> bool:
+    """Hidden items are public only for Ringlog's other crates."""
+    return {"other": "#[doc(hidden)]"} in item["attrs"]
 
 
 class Crate:
@@ -40,7 +47,6 @@ class Crate:
             )
         self.index: dict[int, Json] = {int(key): item for key, item in document["index"].items()}
         self.summaries: dict[int, Json] = {int(k): v for k, v in document["paths"].items()}
-        self.known = known
         self.paths: dict[int, set[str]] = defaultdict(set)
         self._walk(document["root"], "", (document["root"],))
         self.names = {key: self._choose_name(key, known) for key in self.paths}
@@ -52,6 +58,8 @@ class Crate:
             item = self.index[key]
             kind, content = tagged(item["inner"])
             name = item["name"]
+            if is_hidden(item):
+                continue
             if kind == "use":
                 key, name = content["id"], content["name"]
                 if content["is_glob"]:
@@ -69,17 +77,9 @@ class Crate:
     def _is_local(self, key: int) -> bool:
         return key in self.index and self.index[key]["crate_id"] == 0
 
-    def _unexported_name(self, key: int) -> str:
-        """The name of a type that appears in signatures but has no public path."""
-        return f"_::{self.summaries[key]['path'][-1]}"
-
     def _choose_name(self, key: int, known: Set[str]) -> str:
         if not self._is_local(key):
             return self._foreign_name(key)
-        if "module" not in self.index[key]["inner"] and key in self.summaries:
-            before = self._unexported_name(key)
-            if before in known and not self.paths[key] & known:
-                return before
         return min(self.paths[key], key=lambda path: (path not in known, path.count("::"), path))
 
     def _foreign_name(self, key: int) -> str:
@@ -90,26 +90,21 @@ class Crate:
         return f"{path[1]}::{path[-1]}" if path[-1] in AMBIGUOUS_NAMES else path[-1]
 
     def name_of(self, key: int) -> str:
-        if key not in self.names:
-            if self.summaries[key]["crate_id"] != 0:
-                return self._foreign_name(key)
-            self.names[key] = self._unexported_name(key)
-        return self.names[key]
+        if key in self.names:
+            return self.names[key]
+        if self.summaries[key]["crate_id"] != 0:
+            return self._foreign_name(key)
+        return f"{UNEXPORTED}{self.summaries[key]['path'][-1]}"
 
     def facts(self) -> set[Fact]:
         found: set[Fact] = set()
-        described: set[int] = set()
-        # Describing an item can name further, unexported types, whose implementations then count.
-        while described != self.names.keys():
-            described = set(self.names)
-            for key in described:
-                name = self.names[key]
-                if self._is_local(key) and "module" in self.index[key]["inner"]:
-                    found.update((path, "mod") for path in self.paths[key])
-                    continue
-                found.update((path, f"use {name}") for path in self.paths[key] - {name})
-                if self._is_local(key):
-                    found.update(self._item(name, self.index[key], self.render))
+        for key, name in self.names.items():
+            if self._is_local(key) and "module" in self.index[key]["inner"]:
+                found.update((path, "mod") for path in self.paths[key])
+                continue
+            found.update((path, f"use {name}") for path in self.paths[key] - {name})
+            if self._is_local(key):
+                found.update(self._item(name, self.index[key], self.render))
         return found
 
     def _item(self, path: str, item: Json, render: Renderer) -> Iterator[Fact]:
@@ -144,11 +139,6 @@ class Crate:
             for key in inner["implementations" if kind == "trait" else "impls"]:
                 yield from self._impl(path, self.index[key]["inner"]["impl"], kind == "trait")
 
-    def _is_promised(self, owner: str, member: Json) -> bool:
-        """Hidden members are public only for Ringlog's other crates, unless they were released."""
-        is_hidden = {"other": "#[doc(hidden)]"} in member["attrs"]
-        return not is_hidden or f"{owner}::{member['name']}" in self.known
-
     def _fields(self, path: str, item: Json, shape: Json) -> Iterator[Fact]:
         """The fields of a struct or variant, and its literal if other crates can write one."""
         kind, inner = tagged(shape)
@@ -158,7 +148,7 @@ class Crate:
             keys, complete = [key for key in inner if key is not None], None not in inner
         else:
             keys, complete = inner["fields"], not inner["has_stripped_fields"]
-        fields = [self.index[key] for key in keys if self._is_promised(path, self.index[key])]
+        fields = [self.index[key] for key in keys if not is_hidden(self.index[key])]
         complete &= len(fields) == len(keys)
         for field in fields:
             yield path, f".{field['name']}: {self.render.type(field['inner']['struct_field'])}"
@@ -200,7 +190,7 @@ class Crate:
             yield path, "dyn compatible"
 
     def _is_internal(self, impl: Json) -> bool:
-        """Whether it involves a type or trait that no path, signature or release has exposed."""
+        """Whether it involves a type or trait that has no public path."""
         keys: list[int] = []
 
         def collect(key: int) -> str:
@@ -210,8 +200,7 @@ class Crate:
         Renderer(collect).type(impl["for"])
         if impl["trait"]:
             Renderer(collect).path(impl["trait"])
-        unnamed = (key for key in keys if key not in self.names and self._is_local(key))
-        return any(self._unexported_name(key) not in self.known for key in unnamed)
+        return any(key not in self.names and self._is_local(key) for key in keys)
 
     def _impl(self, path: str, impl: Json, of_trait: bool) -> Iterator[Fact]:
         if impl["is_negative"] or impl["blanket_impl"] or self._is_internal(impl):
@@ -222,7 +211,7 @@ class Crate:
         items = [self.index[key] for key in impl["items"]]
         header = "" if target == path else f" for{parameters} {target}{clause}"
         if impl["trait"] is None:
-            for item in (it for it in items if self._is_promised(path, it)):
+            for item in (it for it in items if not is_hidden(it)):
                 for name, fact in self._item(f"{path}::{item['name']}", item, render):
                     yield name, fact + header
             return
@@ -242,6 +231,11 @@ class Crate:
 def described_paths(facts: Set[Fact]) -> set[str]:
     """The paths under which `facts` describe items, as opposed to their re-exports."""
     return {path for path, fact in facts if not fact.startswith("use ")}
+
+
+def with_unexported_types(facts: Set[Fact]) -> set[Fact]:
+    """The facts that name a type which programs can neither import nor look up."""
+    return {(path, fact) for path, fact in facts if re.search(rf"\b{UNEXPORTED}", fact)}
 
 
 def to_text(facts: Set[Fact]) -> str:

@@ -8,7 +8,7 @@ import unittest
 from pathlib import Path
 
 from crates import join
-from facts import Crate, Fact, described_paths, from_text, to_text
+from facts import Crate, Fact, described_paths, from_text, to_text, with_unexported_types
 from signatures import Json
 
 HERE = Path(__file__).resolve().parent
@@ -17,7 +17,7 @@ HERE = Path(__file__).resolve().parent
 BREAKING = {
     "removed_function": ("pub fn f() {}", "", "fn()"),
     "restricted_function": ("pub fn f() {}", "pub(crate) fn f() {}", "fn()"),
-    "removed_hidden_item": ("#[doc(hidden)] pub fn f() {}", "", "fn()"),
+    "newly_hidden": ("pub fn f() {}", "#[doc(hidden)] pub fn f() {}", "fn()"),
     "removed_module": ("pub mod m {}", "", "mod"),
     "moved_without_export": ("pub struct S;", "pub mod m { pub struct S; }", "struct"),
     "removed_export": (
@@ -100,11 +100,6 @@ BREAKING = {
     "new_supertrait": ("pub trait T {}", "pub trait T: Send {}", "supertraits"),
     "not_dyn_compatible": ("pub trait T {}", "pub trait T { fn f() {} }", "dyn compatible"),
     "removed_foreign_impl": ("pub trait T {} impl T for u8 {}", "pub trait T {}", "for u8"),
-    "unexported_type": (
-        "mod m { pub struct Hidden { pub a: u8 } } pub fn f() -> m::Hidden { loop {} }",
-        "mod m { pub struct Hidden { pub a: i8 } } pub fn f() -> m::Hidden { loop {} }",
-        ".a: u8",
-    ),
 }
 
 COMPATIBLE = {
@@ -126,10 +121,7 @@ COMPATIBLE = {
         "pub struct Old; pub fn f(_: Old) {}",
         "pub struct New; pub use New as Old; pub fn f(_: New) {}",
     ),
-    "newly_exported": (
-        "mod m { pub struct Late; } pub fn f(_: m::Late) {}",
-        "mod m { pub struct Late; } pub use m::Late; pub fn f(_: Late) {}",
-    ),
+    "removed_hidden_item": ("#[doc(hidden)] pub fn f() {}", ""),
     "parameter_name": ("pub fn f(_a: u8) {}", "pub fn f(_b: u8) {}"),
     "self_spelling": (
         "pub struct S; impl S { pub fn f() -> S { S } }",
@@ -203,19 +195,19 @@ class ApiCheck(unittest.TestCase):
         cls.before = facts_of(0, set())
         cls.lost = cls.before - facts_of(1, described_paths(cls.before))
 
-    def lost_in(self, *prefixes: str) -> list[str]:
-        return [fact for path, fact in self.lost if f"{path}::".startswith(prefixes)]
+    def lost_in(self, prefix: str) -> list[str]:
+        return [fact for path, fact in self.lost if f"{path}::".startswith(prefix)]
 
     def test_each_break_is_reported(self) -> None:
         for name, (_, _, expected) in BREAKING.items():
             with self.subTest(name):
-                lost = self.lost_in("_::Hidden::" if name == "unexported_type" else f"{name}::")
+                lost = self.lost_in(f"{name}::")
                 self.assertTrue(any(expected in fact for fact in lost), lost)
 
     def test_compatible_changes_pass(self) -> None:
         for name in COMPATIBLE:
             with self.subTest(name):
-                self.assertEqual(self.lost_in(f"{name}::", "_::Late::"), [])
+                self.assertEqual(self.lost_in(f"{name}::"), [])
 
     def test_a_move_to_another_crate_neither_hides_nor_adds_a_break(self) -> None:
         after = facts_behind_facade(source_of(1), described_paths(self.before))
@@ -227,22 +219,21 @@ class ApiCheck(unittest.TestCase):
         after = facts_behind_facade(moved, described_paths(before), "m::S", ("cases",))
         self.assertEqual(before - after, {("cases::S", "use S")})
 
-    def test_hidden_members_count_only_if_they_were_released(self) -> None:
+    def test_hidden_members_are_not_promised(self) -> None:
         source = """pub struct S { #[doc(hidden)] pub a: u8 }
-            impl S { #[doc(hidden)] pub fn old() {} #[doc(hidden)] pub fn new() {} }"""
-        facts = facts_behind_facade(source, {"S::old"})
-        self.assertEqual({path for path, _ in facts}, {"S", "S::old"})
+            impl S { pub fn shown() {} #[doc(hidden)] pub fn hidden() {} }"""
+        facts = facts_behind_facade(source, set())
+        self.assertEqual({path for path, _ in facts}, {"S", "S::shown"})
         self.assertEqual([it for _, it in facts if it.startswith((".", "literal"))], [])
 
-    def test_an_implementation_alone_does_not_promise_an_internal_type(self) -> None:
-        source = """pub mod m { pub struct Inner; pub struct Returned; pub struct Old; }
+    def test_a_signature_needs_exported_types_but_an_implementation_does_not(self) -> None:
+        source = """pub mod m { pub struct Inner; pub struct Returned; }
             pub struct S; pub trait T {} impl T for m::Inner {}
+            impl From<m::Inner> for S { fn from(_: m::Inner) -> S { S } }
             pub fn f() -> m::Returned { m::Returned }"""
-        for name in ("Inner", "Returned", "Old"):
-            source += f"impl From<m::{name}> for S {{ fn from(_: m::{name}) -> S {{ S }} }}"
-        facts = facts_behind_facade(source, {"_::Old"}, "{S, T, f}")
+        facts = facts_behind_facade(source, set(), "{S, T, f}")
         self.assertNotIn("Inner", to_text(facts))
-        self.assertLessEqual({("S", "From<_::Returned>"), ("S", "From<_::Old>")}, facts)
+        self.assertEqual(with_unexported_types(facts), {("f", "fn() -> _::Returned")})
 
     def test_the_baseline_format_keeps_every_fact(self) -> None:
         self.assertEqual(from_text("# comment\n" + to_text(self.before)), self.before)
