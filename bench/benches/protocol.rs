@@ -5,15 +5,15 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use ringlog_base::protocol::messages::MetadataRequest;
 use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
 use ringlog_base::protocol::{
-    ApiKey, Incoming, ProduceRequestParts, ProduceTopicParts, ProducedPartition, StrBytes,
-    check_request, encode_request, parse_request,
+    Api, Parsed, ProduceRequestParts, ProduceTopicParts, ProducedPartition, RequestHeader,
+    StrBytes, encode_request,
 };
 use ringlog_base::types::TopicId;
 
 /// The body of a whole frame.
 fn body_of(frame: Bytes) -> Bytes {
-    match parse_request(frame.slice(4..)) {
-        Ok(Incoming::Request { body, .. }) => body,
+    match RequestHeader::parse(frame.slice(4..)) {
+        Ok(Parsed::Request { body, .. }) => body,
         other => panic!("{other:?}"),
     }
 }
@@ -55,12 +55,8 @@ fn metadata_body() -> Bytes {
 
 fn length_check(criterion: &mut Criterion) {
     let bodies = [
-        (
-            "produce_1mib_16_partitions",
-            ApiKey::Produce,
-            produce_body(),
-        ),
-        ("metadata_1000_topics", ApiKey::Metadata, metadata_body()),
+        ("produce_1mib_16_partitions", Api::Produce, produce_body()),
+        ("metadata_1000_topics", Api::Metadata, metadata_body()),
     ];
     let mut group = criterion.benchmark_group("length_check");
     for (name, key, body) in bodies {
@@ -68,7 +64,7 @@ fn length_check(criterion: &mut Criterion) {
         group.bench_function(name, |bencher| {
             bencher.iter_batched(
                 || body.clone(),
-                |body| check_request(key, 13, body).expect("sound"),
+                |body| key.check_request(13, body).expect("sound"),
                 BatchSize::SmallInput,
             );
         });

@@ -57,6 +57,7 @@ static ALLOCATOR_OPTIONS: &[u8; 28] = b"oversize_threshold:33554432\0";
 fn main() -> ExitCode {
     // SAFETY: no thread has been started.
     unsafe { ringlog_launcher::cli::export_krb5_config() };
+    ringlog_launcher::cli::allocator::release_large_buffers_at_once();
     // `--brokers` runs this program as its brokers, so that `ringlog` need not be installed.
     if std::env::args_os().next() == Some(LocalCluster::PROGRAM_NAME.into()) {
         return ringlog_launcher::cli::node_main();

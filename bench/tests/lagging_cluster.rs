@@ -12,9 +12,7 @@ use bytes::Bytes;
 use ringlog_base::protocol::messages::{
     DeleteTopicsRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
 };
-use ringlog_base::protocol::{
-    ApiKey, Incoming, RequestHeader, decode_response, encode_response, parse_request,
-};
+use ringlog_base::protocol::{Api, Parsed, RequestHeader, decode_response};
 use ringlog_base::types::ErrorCode;
 use ringlog_broker::server::Broker;
 use ringlog_runtime::io::StopSignal;
@@ -113,7 +111,7 @@ fn relay(mut client: TcpStream, broker: SocketAddr, lag: &Mutex<Lag>) -> std::io
         let request = read_frame(&mut client)?;
         broker.write_all(&request)?;
         let mut response = read_frame(&mut broker)?;
-        if let Ok(Incoming::Request { header, .. }) = parse_request(request.slice(4..)) {
+        if let Ok(Parsed::Request { header, .. }) = RequestHeader::parse(request.slice(4..)) {
             response = rewrite(
                 &header,
                 response,
@@ -143,32 +141,32 @@ fn rewrite(
 ) -> Bytes {
     let (version, body) = (header.api_version, frame.slice(4..));
     let rewritten = match header.api_key {
-        ApiKey::Metadata if *unknown_count > 0 => {
+        Api::Metadata if *unknown_count > 0 => {
             *unknown_count -= 1;
             let mut response = decode_response::<MetadataRequest>(version, body).unwrap();
             for topic in &mut response.topics {
                 topic.error_code = ErrorCode::UnknownTopicOrPartition.code();
                 topic.partitions.clear();
             }
-            encode_response(header, &response)
+            header.encode_response(&response)
         }
-        ApiKey::ListOffsets if lag.empty_log_count > 0 => {
+        Api::ListOffsets if lag.empty_log_count > 0 => {
             lag.empty_log_count -= 1;
             let mut response = decode_response::<ListOffsetsRequest>(version, body).unwrap();
             let partitions = response.topics.iter_mut().flat_map(|it| &mut it.partitions);
             partitions.for_each(|partition| partition.offset = 0);
-            encode_response(header, &response)
+            header.encode_response(&response)
         }
-        ApiKey::Fetch if lag.loses_records => {
+        Api::Fetch if lag.loses_records => {
             let mut response = decode_response::<FetchRequest>(version, body).unwrap();
             let partitions = response
                 .responses
                 .iter_mut()
                 .flat_map(|it| &mut it.partitions);
             partitions.for_each(|partition| partition.records = Some(Bytes::new()));
-            encode_response(header, &response)
+            header.encode_response(&response)
         }
-        ApiKey::DeleteTopics => {
+        Api::DeleteTopics => {
             let response = decode_response::<DeleteTopicsRequest>(version, body).unwrap();
             let deleted = response.responses.iter().filter(|it| it.error_code == 0);
             lag.deleted_topic_count += deleted.count();

@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use ringlog_base::metrics::{
     Broker, Buckets, DiskReport, GroupMetrics, GroupScrape, LogDirSpace, MirrorMetrics,
-    ProcessLimits, ReplicationScrape, RequestStage, ShardMetrics, SharePartitionMetrics,
-    ShareScrape, StageClock, disks_text, log_dir_space_text, mirrors_text, process_text,
-    prometheus_text,
+    ProcessLimits, ReplicationScrape, ShardMetrics, SharePartitionMetrics, ShareScrape, Stage,
+    StageClock, disks_text, log_dir_space_text, mirrors_text, process_text, prometheus_text,
 };
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
 
@@ -51,7 +50,7 @@ fn sections() -> [(&'static str, String); 4] {
 fn requests_text() -> String {
     let metrics = ShardMetrics::new();
     let mut clock = StageClock::start(PRODUCE, Monotonic(0));
-    clock.end_stage(&metrics, RequestStage::Send, Monotonic(1000));
+    clock.end_stage(&metrics, Stage::Send, Monotonic(1000));
     clock.finish(&metrics, Monotonic(1000));
     metrics.count_error_code(PRODUCE, KafkaErrorCode::NOT_ENOUGH_REPLICAS);
     let broker = Broker {
@@ -124,7 +123,7 @@ fn lists() -> String {
         }
     }
     out.push_str("\n## Request stages\n\n| `stage` | Description |\n|---|---|\n");
-    for stage in RequestStage::PATH {
+    for stage in Stage::PATH {
         let description = stage.doc().trim_end_matches('.');
         writeln!(out, "| `{}` | {description} |", stage.name()).unwrap();
     }

@@ -12,8 +12,6 @@
     reason = "a client of the broker: it has threads, files, clocks and sockets of its own"
 )]
 
-use ringlog_base::protocol::latest;
-
 mod admin;
 mod client;
 mod cluster;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use ringlog_base::batch::Decompressor;
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_client::client::{
     Client, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher, OffsetReset,
     StartOffset,
@@ -172,7 +172,7 @@ pub(crate) fn read_back(
     };
     let mut profiler = Profiler::new(target);
     let watched = watch(&state, load, &mut meter, || profiler.begin(None), interrupt);
-    let profiled = profiler.finish(&[ApiKey::Fetch]);
+    let profiled = profiler.finish(&[Api::Fetch]);
     let mut faults = Faults::default();
     for result in shards.join() {
         faults.merge(result??);
@@ -189,7 +189,7 @@ pub(crate) fn read_back(
     let served = served.as_ref();
     let mut report = ConsumeReport {
         fetch_path_bytes: served.map(FetchPathBytes::of),
-        broker_stages: served.map_or_else(Vec::new, |it| stages::of(it, ApiKey::Fetch)),
+        broker_stages: served.map_or_else(Vec::new, |it| stages::of(it, Api::Fetch)),
         fetch_percentile_curve: served.map_or_else(Vec::new, stages::fetch_percentile_curve),
         broker_profiles: profiled.profiles,
         warnings: profiled.failures,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use ringlog_base::batch::Decompressor;
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_client::client::{
     Acks, ClientProperties, ClientRole, FetchOptions, Fetcher, ProducerOptions, ProducerRecord,
     StartOffset,
@@ -185,7 +185,7 @@ fn measure(
     plan.state.start(1, interrupt, || profiler.begin(None));
     let timed = threads.join().pop();
     let timed = timed.context("the client thread returned no result")???;
-    Ok((timed, profiler.finish(&[ApiKey::Produce])))
+    Ok((timed, profiler.finish(&[Api::Produce])))
 }
 
 struct LatencyPlan {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_client::client::{Acks, ClientProperties};
 use ringlog_launcher::cli::units::{binary_size, plural};
 
@@ -633,7 +633,7 @@ impl<'a> Run<'a> {
         let mut warnings = Vec::new();
         let counts = counter.map(|it| it.finish(watched.bytes, &mut warnings));
         let usage = nodes.map(NodeMeter::finish);
-        let profiled = profiler.finish(&[ApiKey::Produce, ApiKey::Fetch][..1 + members.min(1)]);
+        let profiled = profiler.finish(&[Api::Produce, Api::Fetch][..1 + members.min(1)]);
         let mut loaded = Loaded {
             measured_from: state.started_unix() + state.fill_time() + load.warmup,
             counts,
@@ -655,7 +655,7 @@ impl<'a> Run<'a> {
             );
         }
         if let (Some(before), Some(after)) = (before, target.snapshot()) {
-            loaded.stages = stages::of(&after.since(&before), ApiKey::Produce);
+            loaded.stages = stages::of(&after.since(&before), Api::Produce);
         }
         let bytes = state.bytes();
         loaded.disk = disk.map(|it| it.finish(bytes, interrupt)).transpose()?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_broker::profile::{
     ApiProfile, Followers, Gauges, Profile, ProfileClient, ProfileError, SlowRequest, StageTime,
     Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, degradation_warning,
@@ -68,7 +68,7 @@ impl BrokerProfile {
     }
 
     pub(crate) fn is_produce(&self) -> bool {
-        self.api == ApiKey::Produce.name()
+        self.api == Api::Produce.name()
     }
 
     /// Describes the slowest 0.1 %: their stages, which add up, and their causes.
@@ -224,7 +224,7 @@ impl<'a> Profiler<'a> {
     }
 
     /// Ends the interval and returns the profiles of `apis`.
-    pub(crate) fn finish(self, apis: &[ApiKey]) -> Profiled {
+    pub(crate) fn finish(self, apis: &[Api]) -> Profiled {
         let (mut profiles, mut failures) = (Vec::new(), self.failures);
         // All windows end before any broker is asked for its stacks, which takes seconds.
         let ended: Vec<_> = self.windows.iter().map(Window::end).collect();
@@ -271,7 +271,7 @@ impl<'a> Profiler<'a> {
 }
 
 fn mean_request<'a>(profiles: impl Iterator<Item = &'a Profile>) -> MeanRequest {
-    let apis = Vec::from_iter(profiles.filter_map(|it| it.api(ApiKey::Produce.name())));
+    let apis = Vec::from_iter(profiles.filter_map(|it| it.api(Api::Produce.name())));
     let times = apis.iter().flat_map(|it| it.waits.iter().chain(&it.stages));
     let count = apis.iter().map(|it| it.count).sum();
     MeanRequest::new(count, times.map(|it| (it.stage.as_str(), it.us)))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
 use ringlog_base::metrics::{HistogramSnapshot, Snapshot, Stage};
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_launcher::cli::units::duration;
 
 use crate::measurement::latency_log::percentile_curve;
@@ -73,7 +73,7 @@ impl StageReport {
 }
 
 /// In the order of the path, the whole request last; empty when there was none.
-pub(crate) fn of(snapshot: &Snapshot, api: ApiKey) -> Vec<StageReport> {
+pub(crate) fn of(snapshot: &Snapshot, api: Api) -> Vec<StageReport> {
     let Some(api) = snapshot.apis.get(&api.code()) else {
         return Vec::new();
     };
@@ -85,7 +85,7 @@ pub(crate) fn of(snapshot: &Snapshot, api: ApiKey) -> Vec<StageReport> {
 
 /// Returns `[percentile, microseconds]` of whole Fetch requests.
 pub(crate) fn fetch_percentile_curve(snapshot: &Snapshot) -> Vec<[f64; 2]> {
-    let api = snapshot.apis.get(&ApiKey::Fetch.code());
+    let api = snapshot.apis.get(&Api::Fetch.code());
     api.map_or_else(Vec::new, |api| {
         let times = &api.request_time;
         percentile_curve(times.count(), |quantile| times.quantile(quantile))

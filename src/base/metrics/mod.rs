@@ -50,7 +50,6 @@ pub use groups::{GroupMetrics, GroupScrape};
 pub use histogram::Summary;
 pub use mirrors::{MirrorMetrics, mirrors_text};
 pub use names::{Counter, Distribution, Gauge, Metric, Unit};
-pub use names::{Counter as ShardCounter, Gauge as ShardGauge};
 pub use process::{ProcessLimits, process_text};
 pub use prometheus::{
     Broker, Buckets, CONTENT_TYPE, LogDirSpace, log_dir_space_text, prometheus_text,
@@ -59,7 +58,6 @@ pub use replication::ReplicationScrape;
 pub use shard_metrics::ShardMetrics;
 pub use shares::{ShareCounts, SharePartitionMetrics, ShareScrape};
 pub use snapshot::{ApiSnapshot, HistogramSnapshot, Snapshot};
-pub use stage::Stage as RequestStage;
 pub use stage::{Stage, StageClock, Unread};
 pub use totals::{BackgroundWork, Totals};
 pub use traffic::{Baseline, Traffic, TrafficCounter, keep_busiest};

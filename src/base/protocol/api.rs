@@ -17,7 +17,6 @@ pub enum OrderingClass {
 
 /// What happens to a request in progress when its client disconnects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum OnDisconnect {
     /// The handler runs to its end.
     Finish,
@@ -27,7 +26,6 @@ pub enum OnDisconnect {
 
 /// A row of [`APIS`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ApiSpec {
     pub key: Api,
     pub name: &'static str,
@@ -35,9 +33,6 @@ pub struct ApiSpec {
     pub advertised: Versions,
     /// The versions that the broker accepts. Any other version closes the connection.
     pub served: Versions,
-    /// The served versions that the types in [`messages`](super::messages) have, or all of them if
-    /// the API has no types there.
-    pub decoded: Versions,
     /// The first version with compact lengths and tagged fields (KIP-482), or `i16::MAX` if there
     /// is none.
     pub flexible_from: i16,
@@ -51,7 +46,7 @@ pub struct ApiSpec {
 const NEVER: i16 = i16::MAX;
 
 macro_rules! apis {
-    ($($name:ident = $key:literal: $min:literal..=$max:literal $(=> $latest:literal)?,
+    ($($name:ident = $key:literal: $min:literal..=$max:literal,
         $flexible_from:expr, $ordering:ident, $on_disconnect:ident,
         $request:ident, $response:ident;)*) => {
         /// A supported API, by Kafka's key.
@@ -66,9 +61,8 @@ macro_rules! apis {
         pub static APIS: &[ApiSpec] = &[$(ApiSpec {
             key: Api::$name,
             name: stringify!($name),
-            advertised: advertised(Api::$name, Versions::new($min, [$($latest,)? $max][0])),
-            served: Versions::new($min, [$($latest,)? $max][0]),
-            decoded: Versions::new($min, $max),
+            advertised: advertised(Api::$name, Versions::new($min, $max)),
+            served: Versions::new($min, $max),
             flexible_from: $flexible_from,
             ordering: OrderingClass::$ordering,
             on_disconnect: OnDisconnect::$on_disconnect,
@@ -99,17 +93,16 @@ macro_rules! apis {
 }
 
 // Name = key: versions, first flexible version, ordering, on disconnect, layouts.
-// `=> N` adds the versions up to N, which only the types in `latest` have.
 apis! {
     Produce = 0: 3..=13, 9, OnDispatch, Finish, PRODUCE_REQUEST, PRODUCE_RESPONSE;
     Fetch = 1: 4..=18, 12, OnDispatch, Cancel, FETCH_REQUEST, FETCH_RESPONSE;
-    ListOffsets = 2: 1..=10 => 11, 6, OnDispatch, Cancel,
+    ListOffsets = 2: 1..=11, 6, OnDispatch, Cancel,
         LIST_OFFSETS_REQUEST, LIST_OFFSETS_RESPONSE;
     // OnReply, because it may create topics.
     Metadata = 3: 0..=13, 9, OnReply, Finish, METADATA_REQUEST, METADATA_RESPONSE;
-    OffsetCommit = 8: 2..=9 => 10, 8, OnDispatch, Finish,
+    OffsetCommit = 8: 2..=10, 8, OnDispatch, Finish,
         OFFSET_COMMIT_REQUEST, OFFSET_COMMIT_RESPONSE;
-    OffsetFetch = 9: 1..=9 => 10, 6, OnDispatch, Finish,
+    OffsetFetch = 9: 1..=10, 6, OnDispatch, Finish,
         OFFSET_FETCH_REQUEST, OFFSET_FETCH_RESPONSE;
     FindCoordinator = 10: 0..=6, 3, OnDispatch, Finish,
         FIND_COORDINATOR_REQUEST, FIND_COORDINATOR_RESPONSE;
@@ -122,7 +115,7 @@ apis! {
     ListGroups = 16: 0..=5, 3, OnDispatch, Finish, LIST_GROUPS_REQUEST, LIST_GROUPS_RESPONSE;
     SaslHandshake = 17: 0..=1, NEVER, OnReply, Finish,
         SASL_HANDSHAKE_REQUEST, SASL_HANDSHAKE_RESPONSE;
-    ApiVersions = 18: 0..=4 => 5, 3, OnDispatch, Finish,
+    ApiVersions = 18: 0..=5, 3, OnDispatch, Finish,
         API_VERSIONS_REQUEST, API_VERSIONS_RESPONSE;
     CreateTopics = 19: 2..=7, 5, OnReply, Finish, CREATE_TOPICS_REQUEST, CREATE_TOPICS_RESPONSE;
     DeleteTopics = 20: 1..=6, 4, OnReply, Finish, DELETE_TOPICS_REQUEST, DELETE_TOPICS_RESPONSE;
@@ -138,10 +131,10 @@ apis! {
         ADD_OFFSETS_TO_TXN_REQUEST, ADD_OFFSETS_TO_TXN_RESPONSE;
     EndTxn = 26: 0..=5, 3, OnReply, Finish, END_TXN_REQUEST, END_TXN_RESPONSE;
     // OnDispatch, like Produce: markers reach their partitions in request order.
-    WriteTxnMarkers = 27: 1..=1 => 2, 1, OnDispatch, Finish,
+    WriteTxnMarkers = 27: 1..=2, 1, OnDispatch, Finish,
         WRITE_TXN_MARKERS_REQUEST, WRITE_TXN_MARKERS_RESPONSE;
     // OnReply, because it calls the transaction coordinator before the group coordinator.
-    TxnOffsetCommit = 28: 0..=5 => 6, 3, OnReply, Finish,
+    TxnOffsetCommit = 28: 0..=6, 3, OnReply, Finish,
         TXN_OFFSET_COMMIT_REQUEST, TXN_OFFSET_COMMIT_RESPONSE;
     DescribeAcls = 29: 1..=3, 2, OnDispatch, Finish, DESCRIBE_ACLS_REQUEST, DESCRIBE_ACLS_RESPONSE;
     CreateAcls = 30: 1..=3, 2, OnReply, Finish, CREATE_ACLS_REQUEST, CREATE_ACLS_RESPONSE;
@@ -151,7 +144,7 @@ apis! {
     AlterConfigs = 33: 0..=2, 2, OnReply, Finish, ALTER_CONFIGS_REQUEST, ALTER_CONFIGS_RESPONSE;
     AlterReplicaLogDirs = 34: 1..=2, 2, OnReply, Finish,
         ALTER_REPLICA_LOG_DIRS_REQUEST, ALTER_REPLICA_LOG_DIRS_RESPONSE;
-    DescribeLogDirs = 35: 1..=4 => 5, 2, OnDispatch, Finish,
+    DescribeLogDirs = 35: 1..=5, 2, OnDispatch, Finish,
         DESCRIBE_LOG_DIRS_REQUEST, DESCRIBE_LOG_DIRS_RESPONSE;
     SaslAuthenticate = 36: 0..=2, 2, OnReply, Finish,
         SASL_AUTHENTICATE_REQUEST, SASL_AUTHENTICATE_RESPONSE;
@@ -165,7 +158,7 @@ apis! {
         EXPIRE_DELEGATION_TOKEN_REQUEST, EXPIRE_DELEGATION_TOKEN_RESPONSE;
     DescribeDelegationToken = 41: 1..=3, 2, OnDispatch, Finish,
         DESCRIBE_DELEGATION_TOKEN_REQUEST, DESCRIBE_DELEGATION_TOKEN_RESPONSE;
-    DeleteGroups = 42: 0..=2 => 3, 2, OnReply, Finish,
+    DeleteGroups = 42: 0..=3, 2, OnReply, Finish,
         DELETE_GROUPS_REQUEST, DELETE_GROUPS_RESPONSE;
     ElectLeaders = 43: 0..=2, 2, OnReply, Finish, ELECT_LEADERS_REQUEST, ELECT_LEADERS_RESPONSE;
     IncrementalAlterConfigs = 44: 0..=1, 1, OnReply, Finish,
@@ -213,11 +206,11 @@ apis! {
         SHARE_GROUP_HEARTBEAT_REQUEST, SHARE_GROUP_HEARTBEAT_RESPONSE;
     ShareGroupDescribe = 77: 1..=1, 0, OnDispatch, Finish,
         SHARE_GROUP_DESCRIBE_REQUEST, SHARE_GROUP_DESCRIBE_RESPONSE;
-    ShareFetch = 78: 1..=1 => 2, 0, OnDispatch, Cancel,
+    ShareFetch = 78: 1..=2, 0, OnDispatch, Cancel,
         SHARE_FETCH_REQUEST, SHARE_FETCH_RESPONSE;
-    ShareAcknowledge = 79: 1..=1 => 2, 0, OnDispatch, Finish,
+    ShareAcknowledge = 79: 1..=2, 0, OnDispatch, Finish,
         SHARE_ACKNOWLEDGE_REQUEST, SHARE_ACKNOWLEDGE_RESPONSE;
-    AddRaftVoter = 80: 0..=0 => 1, 0, OnReply, Finish,
+    AddRaftVoter = 80: 0..=1, 0, OnReply, Finish,
         ADD_RAFT_VOTER_REQUEST, ADD_RAFT_VOTER_RESPONSE;
     RemoveRaftVoter = 81: 0..=0, 0, OnReply, Finish,
         REMOVE_RAFT_VOTER_REQUEST, REMOVE_RAFT_VOTER_RESPONSE;
@@ -225,17 +218,17 @@ apis! {
         INITIALIZE_SHARE_GROUP_STATE_REQUEST, INITIALIZE_SHARE_GROUP_STATE_RESPONSE;
     ReadShareGroupState = 84: 0..=0, 0, OnDispatch, Finish,
         READ_SHARE_GROUP_STATE_REQUEST, READ_SHARE_GROUP_STATE_RESPONSE;
-    WriteShareGroupState = 85: 0..=0 => 1, 0, OnDispatch, Finish,
+    WriteShareGroupState = 85: 0..=1, 0, OnDispatch, Finish,
         WRITE_SHARE_GROUP_STATE_REQUEST, WRITE_SHARE_GROUP_STATE_RESPONSE;
     DeleteShareGroupState = 86: 0..=0, 0, OnReply, Finish,
         DELETE_SHARE_GROUP_STATE_REQUEST, DELETE_SHARE_GROUP_STATE_RESPONSE;
-    ReadShareGroupStateSummary = 87: 0..=0 => 1, 0, OnDispatch, Finish,
+    ReadShareGroupStateSummary = 87: 0..=1, 0, OnDispatch, Finish,
         READ_SHARE_GROUP_STATE_SUMMARY_REQUEST, READ_SHARE_GROUP_STATE_SUMMARY_RESPONSE;
     StreamsGroupHeartbeat = 88: 0..=1, 0, OnReply, Finish,
         STREAMS_GROUP_HEARTBEAT_REQUEST, STREAMS_GROUP_HEARTBEAT_RESPONSE;
     StreamsGroupDescribe = 89: 0..=1, 0, OnDispatch, Finish,
         STREAMS_GROUP_DESCRIBE_REQUEST, STREAMS_GROUP_DESCRIBE_RESPONSE;
-    DescribeShareGroupOffsets = 90: 0..=0 => 1, 0, OnDispatch, Finish,
+    DescribeShareGroupOffsets = 90: 0..=1, 0, OnDispatch, Finish,
         DESCRIBE_SHARE_GROUP_OFFSETS_REQUEST, DESCRIBE_SHARE_GROUP_OFFSETS_RESPONSE;
     AlterShareGroupOffsets = 91: 0..=0, 0, OnReply, Finish,
         ALTER_SHARE_GROUP_OFFSETS_REQUEST, ALTER_SHARE_GROUP_OFFSETS_RESPONSE;

@@ -69,13 +69,8 @@ const ZERO_LEVEL_VERSION_MIN: i16 = 4;
 
 /// The response to a request of a version that we know. `finalized_epoch` is the offset of the
 /// metadata that the finalized levels come from, >= 0. Fields that a version does not have are
-/// left at their defaults.
-pub fn api_versions_response(version: i16, finalized_epoch: i64) -> ApiVersionsResponse {
-    api_versions_response_at(version, finalized_epoch, Release::CURRENT)
-}
-
-/// Like [`api_versions_response`], with the feature levels of `release`.
-pub fn api_versions_response_at(
+/// left at their defaults. The feature levels are those of `release`.
+pub fn api_versions_response(
     version: i16,
     finalized_epoch: i64,
     release: Release,

@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 
 use super::api::Api;
-use super::frame::{FRAME_PREFIX_SIZE, Header, response_body_position};
+use super::frame::{FRAME_PREFIX_SIZE, RequestHeader, response_body_position};
 use super::layout::Struct;
 use super::length_check::{MalformedFrame, STRING_SIZE_MAX, check_own};
 
@@ -14,16 +14,15 @@ use super::length_check::{MalformedFrame, STRING_SIZE_MAX, check_own};
 /// the connection is closed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("cannot encode {key} version {version}: {reason}")]
-#[non_exhaustive]
-pub struct Unencodable {
+pub struct EncodeError {
     pub key: Api,
     pub version: i16,
     pub reason: String,
 }
 
-impl Unencodable {
-    pub(super) fn new(key: Api, version: i16, reason: impl ToString) -> Unencodable {
-        Unencodable {
+impl EncodeError {
+    pub(super) fn new(key: Api, version: i16, reason: impl ToString) -> EncodeError {
+        EncodeError {
             key,
             version,
             reason: reason.to_string(),
@@ -31,7 +30,7 @@ impl Unencodable {
     }
 }
 
-impl Header {
+impl RequestHeader {
     /// Checks and decodes the request's body. Strings and records are slices of `body`.
     /// `R` must be the header's API (assertion).
     pub fn decode_request<R: Request>(&self, body: Bytes) -> Result<R, MalformedFrame> {
@@ -45,7 +44,7 @@ impl Header {
     pub fn encode_response<T: Encodable + HeaderVersion>(
         &self,
         response: &T,
-    ) -> Result<Bytes, Unencodable> {
+    ) -> Result<Bytes, EncodeError> {
         let (key, version) = (self.api_key, self.api_version);
         debug_assert_eq!(
             T::header_version(version),
@@ -62,12 +61,12 @@ impl Header {
 
 /// A whole request frame. `R` must be an API of the table, `version` one that it decodes
 /// (assertions).
-pub fn encode_request_frame<R: Request>(
+pub fn encode_request<R: Request>(
     version: i16,
     correlation_id: i32,
     client_id: Option<&str>,
     request: &R,
-) -> Result<Bytes, Unencodable> {
+) -> Result<Bytes, EncodeError> {
     let key = Api::of::<R>();
     encode_frame(key, version, key.row().request, request, |size| {
         let client_id_size = client_id.map_or(0, str::len);
@@ -94,12 +93,12 @@ fn encode_frame<T: Encodable>(
     layout: &Struct,
     message: &T,
     start: impl FnOnce(usize) -> BytesMut,
-) -> Result<Bytes, Unencodable> {
+) -> Result<Bytes, EncodeError> {
     assert!(
         key.row().served.contains(version),
         "{key} has no version {version}"
     );
-    let fail = |reason: &dyn ToString| Unencodable::new(key, version, reason.to_string());
+    let fail = |reason: &dyn ToString| EncodeError::new(key, version, reason.to_string());
     let size = message
         .compute_size(version)
         .map_err(|error| fail(&error))?;
@@ -111,7 +110,7 @@ fn encode_frame<T: Encodable>(
     let written = frame.len() - header_end;
     if written != size {
         let reason = format!("encoded {written} bytes, expected {size}");
-        return Err(Unencodable::new(key, version, reason));
+        return Err(EncodeError::new(key, version, reason));
     }
     check_own(key.row(), layout, version, &frame[header_end..]).map_err(|error| fail(&error))?;
     let frame_size = frame.len() - FRAME_PREFIX_SIZE;

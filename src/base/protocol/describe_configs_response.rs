@@ -5,9 +5,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::Encodable;
 
 use super::api::Api;
-use super::api_key::EncodeError;
-use super::codec::{Unencodable, put_response_header};
-use super::frame::Header;
+use super::codec::{EncodeError, put_response_header};
+use super::frame::RequestHeader;
 use super::gather::{FramePiece, Gather};
 use super::layout::DESCRIBE_CONFIGS_RESULT;
 use super::length_check::check_own;
@@ -21,19 +20,19 @@ pub fn encode_described_configs(
     let key = Api::DescribeConfigs;
     let mut encoded = BytesMut::new();
     let written = result.encode(&mut encoded, version);
-    written.map_err(|error| Unencodable::new(key, version, error))?;
+    written.map_err(|error| EncodeError::new(key, version, error))?;
     check_own(key.row(), &DESCRIBE_CONFIGS_RESULT, version, &encoded)
-        .map_err(|error| Unencodable::new(key, version, error))?;
+        .map_err(|error| EncodeError::new(key, version, error))?;
     Ok(encoded.freeze())
 }
 
-impl Header {
+impl RequestHeader {
     /// Returns the response frame as chunks in order, size prefix included. `results` come from
     /// [`encode_described_configs`] and are not copied.
     pub fn encode_describe_configs(
         &self,
         results: &[Bytes],
-    ) -> Result<Vec<FramePiece>, Unencodable> {
+    ) -> Result<Vec<FramePiece>, EncodeError> {
         let (key, version) = (self.api_key, self.api_version);
         let mut frame = BytesMut::new();
         put_response_header(&mut frame, key, version, self.correlation_id);
@@ -45,6 +44,6 @@ impl Header {
             out.put_no_tags();
             out.finish()
         });
-        put.map_err(|reason| Unencodable::new(key, version, reason))
+        put.map_err(|reason| EncodeError::new(key, version, reason))
     }
 }

@@ -5,8 +5,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::Encodable;
 
 use super::StrBytes;
-use super::codec::{Unencodable, put_response_header};
-use super::frame::Header;
+use super::codec::{EncodeError, put_response_header};
+use super::frame::RequestHeader;
 use super::gather::{FramePiece, Gather};
 use super::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, SnapshotId,
@@ -64,7 +64,7 @@ const PARTITION_SIZE_HINT: usize = 64;
 impl FetchResponseBody {
     /// Returns the frame as chunks in order, size prefix included. Records are not copied. Gaps are
     /// in the order of the partitions that have one.
-    pub fn encode_for(&self, header: &Header) -> Result<Vec<FramePiece>, Unencodable> {
+    pub fn encode(&self, header: &RequestHeader) -> Result<Vec<FramePiece>, EncodeError> {
         let (key, version) = (header.api_key, header.api_version);
         let partition_count = self.topics.iter().map(|topic| topic.partitions.len());
         let partition_count = partition_count.sum::<usize>();
@@ -74,7 +74,7 @@ impl FetchResponseBody {
         let mut out = Gather::new(frame, key.row().is_flexible(version));
         self.put_body(&mut out, version)
             .and_then(|()| out.finish())
-            .map_err(|reason| Unencodable::new(key, version, reason))
+            .map_err(|reason| EncodeError::new(key, version, reason))
     }
 
     fn put_body(&self, out: &mut Gather, version: i16) -> Result<(), String> {

@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::StrBytes;
 use super::api::Api;
-use super::api_key::ApiKey;
 use super::length_check::{MalformedFrame, Walk};
 use super::lossy_text::decode_lossy;
 
@@ -26,28 +25,24 @@ pub enum FrameError {
     Header(#[from] MalformedFrame),
     #[error("unknown API key {key} (version {version})")]
     UnknownApi { key: i16, version: i16 },
-    /// Only from [`parse_request`](super::parse_request); see [`Parsed::UnsupportedVersion`].
-    #[error("unsupported version {version} of {key}")]
-    UnsupportedVersion { key: ApiKey, version: i16 },
 }
 
 /// The header of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Header {
+pub struct RequestHeader {
     pub api_key: Api,
-    /// One of the table's `decoded` versions.
+    /// One of the table's `served` versions.
     pub api_version: i16,
     pub correlation_id: i32,
     /// A slice of the frame, or a repaired copy if it was not valid UTF-8.
     pub client_id: Option<StrBytes>,
 }
 
-/// The result of [`Header::parse`].
+/// The result of [`RequestHeader::parse`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Parsed {
     /// A request in a supported version. The body is unchecked.
-    Request { header: Header, body: Bytes },
+    Request { header: RequestHeader, body: Bytes },
     /// Nothing after the correlation ID can be read. The response to ApiVersions is
     /// [`unknown_version_reply`](super::unknown_version_reply); other APIs close the connection.
     UnsupportedVersion {
@@ -84,7 +79,7 @@ fn frame_size(prefix: [u8; 4], min: usize, max: usize) -> Result<usize, FrameErr
     }
 }
 
-impl Header {
+impl RequestHeader {
     /// Splits the header off a request frame (without its size prefix).
     pub fn parse(frame: Bytes) -> Result<Parsed, FrameError> {
         let mut walk = Walk::over_header(&frame);
@@ -111,7 +106,7 @@ impl Header {
             StrBytes::from_utf8(frame.slice(range.clone()))
                 .unwrap_or_else(|_| StrBytes::from_string(decode_lossy(&frame[range])))
         });
-        let header = Header {
+        let header = RequestHeader {
             api_key,
             api_version: version,
             correlation_id,

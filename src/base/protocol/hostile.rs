@@ -4,7 +4,6 @@
 use bytes::BytesMut;
 
 use super::api::{Api, ApiSpec};
-pub use super::api_key::{request_frame, sample};
 use super::codec::put_request_header;
 use super::frame::FRAME_PREFIX_SIZE;
 use super::gather::varint;

@@ -2,13 +2,11 @@
 //! around the `kafka-protocol` crate. Pure functions over bytes; nothing here knows a shard or a
 //! socket.
 //!
-//! For a request, [`request_frame_size`] bounds the frame, [`Header::parse`] splits off the header,
+//! For a request, [`request_frame_size`] bounds the frame, [`RequestHeader::parse`] splits off the header,
 //! [`Api::check_request`] checks every length and computes the memory that decoding needs, and
-//! [`CheckedBody::decode_request`] decodes. [`Header::encode_response`] encodes the response;
+//! [`CheckedBody::decode_request`] decodes. [`RequestHeader::encode_response`] encodes the response;
 //! [`FetchResponseBody`] does so without copying records. The broker reads Produce requests as a
 //! [`ProduceBody`], and responds with a [`ProduceResponseWriter`].
-//!
-//! [`ApiKey`] and the items that mention it cover only 20 APIs. Use [`Api`], which covers all.
 //!
 //! # Non-obvious
 //! - **Invariant: no byte of a peer reaches the crate's decoder before the length check has walked
@@ -24,7 +22,6 @@
 //! - Trailing bytes after a body are ignored, because some clients send them.
 
 mod api;
-mod api_key;
 mod api_versions;
 mod authorized_operations;
 pub mod balance;
@@ -36,9 +33,7 @@ mod fetch_response;
 mod frame;
 mod gather;
 pub mod hostile;
-
 mod json_tag;
-pub mod latest;
 pub mod layout;
 mod length_check;
 mod lossy_text;
@@ -47,7 +42,6 @@ mod produce_body;
 mod produce_request;
 mod produce_response;
 mod produce_scan;
-mod released;
 mod remote_log;
 pub mod replication_stream;
 mod share_fetch_response;
@@ -58,25 +52,21 @@ mod topic_id;
 mod transaction_marker;
 
 pub use api::{APIS, Api, ApiSpec, OnDisconnect, OrderingClass};
-pub use api_key::{
-    API_TABLE, ApiKey, ApiRow, EncodeError, Incoming, RequestHeader, check_request, check_response,
-    decode_request, describe_configs_response, encode_request, encode_response, parse_request,
-};
 pub use api_versions::{
-    FEATURES, Feature, api_versions_response, is_client_software_valid, unknown_version_reply,
+    FEATURES, Feature, METADATA_VERSION, RINGLOG_VERSION, api_versions_response,
+    is_client_software_valid, unknown_version_reply,
 };
-pub use api_versions::{METADATA_VERSION, RINGLOG_VERSION, api_versions_response_at};
 pub use authorized_operations::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS};
 pub use balance::{BalanceView, BrokerLoadView, MoveView};
-pub use codec::{Unencodable, decode_response, encode_request_frame};
+pub use codec::{EncodeError, decode_response, encode_request};
 pub use coordinator_key::{coordinator_partition, java_hash};
 pub use describe_configs_response::encode_described_configs;
 pub use fetch_response::{FetchResponseBody, PartitionTags, ResponsePartition, ResponseTopic};
 pub use frame::{
-    FRAME_PREFIX_SIZE, FrameError, Header, Parsed, REQUEST_HEADER_SIZE_MIN, request_frame_size,
-    response_correlation_id, response_frame_size,
+    FRAME_PREFIX_SIZE, FrameError, Parsed, REQUEST_HEADER_SIZE_MIN, RequestHeader,
+    leading_throttle_time_ms, request_frame_size, response_correlation_id, response_frame_size,
+    throttle_time_position,
 };
-pub use frame::{leading_throttle_time_ms, throttle_time_position};
 pub use gather::FramePiece;
 pub use kafka_protocol::messages;
 pub use kafka_protocol::protocol::StrBytes;
@@ -89,7 +79,6 @@ pub use produce_body::{PartitionRecords, ProduceBody, ProduceTopic};
 pub use produce_request::{ProduceRequestParts, ProduceTopicParts, ProducedPartition};
 pub use produce_response::{AppendedPartition, ProduceResponseWriter};
 pub use produce_scan::{NextBatch, ProduceScan, ScannedTopic};
-pub use released::{FetchResponseParts, FetchTopicParts, FetchedPartition};
 pub use remote_log::RemoteLog;
 pub use share_fetch_response::{RecordPieces, encode_share_fetch_response};
 pub use topic_id::{from_uuid, to_uuid};

@@ -5,8 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::StrBytes;
 use super::api::Api;
-use super::api_key::EncodeError;
-use super::codec::{Unencodable, put_request_header};
+use super::codec::{EncodeError, put_request_header};
 use super::gather::Gather;
 use crate::types::{PartitionIndex, TopicId};
 
@@ -50,7 +49,7 @@ impl ProduceRequestParts {
     ) -> Result<Vec<Bytes>, EncodeError> {
         let key = Api::Produce;
         assert!(
-            key.row().decoded.contains(version),
+            key.row().served.contains(version),
             "{key} has no version {version}"
         );
         let partition_count = self.topics.iter().map(|topic| topic.partitions.len());
@@ -61,7 +60,7 @@ impl ProduceRequestParts {
         let mut out = Gather::new(frame, key.row().is_flexible(version));
         self.put_body(&mut out, version)
             .and_then(|()| out.finish_whole())
-            .map_err(|reason| Unencodable::new(key, version, reason).into())
+            .map_err(|reason| EncodeError::new(key, version, reason))
     }
 
     fn put_body(&self, out: &mut Gather, version: i16) -> Result<(), String> {

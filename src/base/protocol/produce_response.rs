@@ -5,8 +5,8 @@ use kafka_protocol::messages::produce_response::{NodeEndpoint, PartitionProduceR
 use kafka_protocol::protocol::Encodable;
 
 use super::api::Api;
-use super::codec::{Unencodable, put_response_header};
-use super::frame::Header;
+use super::codec::{EncodeError, put_response_header};
+use super::frame::RequestHeader;
 use super::gather::{Gather, varint};
 use super::produce_body::{ProduceBody, ProduceTopic};
 use crate::types::{Offset, PartitionIndex, Timestamp};
@@ -41,11 +41,11 @@ impl ProduceResponseWriter {
     /// Writes the header and the topics. `put_partition` is called for each partition of the
     /// request in order, and must put one result (assertion).
     pub fn new(
-        header: &Header,
+        header: &RequestHeader,
         topics: &[ProduceTopic],
-        mut put_partition: impl FnMut(&mut ProduceResponseWriter) -> Result<(), Unencodable>,
-    ) -> Result<ProduceResponseWriter, Unencodable> {
-        let fail = |reason: String| Unencodable::new(Api::Produce, header.api_version, reason);
+        mut put_partition: impl FnMut(&mut ProduceResponseWriter) -> Result<(), EncodeError>,
+    ) -> Result<ProduceResponseWriter, EncodeError> {
+        let fail = |reason: String| EncodeError::new(Api::Produce, header.api_version, reason);
         let mut writer = ProduceResponseWriter::with_header(header, topics);
         writer.out.put_length(Some(topics.len())).map_err(fail)?;
         for topic in topics {
@@ -65,7 +65,7 @@ impl ProduceResponseWriter {
         Ok(writer)
     }
 
-    fn with_header(header: &Header, topics: &[ProduceTopic]) -> ProduceResponseWriter {
+    fn with_header(header: &RequestHeader, topics: &[ProduceTopic]) -> ProduceResponseWriter {
         let version = header.api_version;
         let size = |it: &ProduceTopic| it.name.len() + ELEMENT_SIZE_MAX * (1 + it.partitions.len());
         let topics_size: usize = topics.iter().map(size).sum();
@@ -102,7 +102,7 @@ impl ProduceResponseWriter {
         self.partition_count += 1;
     }
 
-    pub fn put_failed(&mut self, partition: &PartitionProduceResponse) -> Result<(), Unencodable> {
+    pub fn put_failed(&mut self, partition: &PartitionProduceResponse) -> Result<(), EncodeError> {
         self.partition_count += 1;
         encode(partition, self.out.buffer(), self.version)
     }
@@ -112,7 +112,7 @@ impl ProduceResponseWriter {
         self,
         throttle_time_ms: i32,
         endpoints: &[NodeEndpoint],
-    ) -> Result<Bytes, Unencodable> {
+    ) -> Result<Bytes, EncodeError> {
         let (mut out, version) = (self.out, self.version);
         out.buffer().put_i32(throttle_time_ms);
         if endpoints.is_empty() || version < ProduceResponseWriter::CURRENT_LEADER_VERSION_MIN {
@@ -128,11 +128,11 @@ impl ProduceResponseWriter {
             out.buffer().put_slice(&field);
         }
         let frame = out.finish_contiguous();
-        frame.map_err(|reason| Unencodable::new(Api::Produce, version, reason))
+        frame.map_err(|reason| EncodeError::new(Api::Produce, version, reason))
     }
 }
 
-fn encode(value: &impl Encodable, out: &mut BytesMut, version: i16) -> Result<(), Unencodable> {
+fn encode(value: &impl Encodable, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
     let encoded = value.encode(out, version);
-    encoded.map_err(|error| Unencodable::new(Api::Produce, version, error))
+    encoded.map_err(|error| EncodeError::new(Api::Produce, version, error))
 }

@@ -3,11 +3,11 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::Encodable;
 
-use super::codec::{Unencodable, put_response_header};
-use super::frame::Header;
+use super::codec::{EncodeError, put_response_header};
+use super::frame::RequestHeader;
 use super::gather::{FramePiece, Gather};
-use super::latest::ShareFetchResponse;
-use super::latest::share_fetch_response::PartitionData;
+use super::messages::ShareFetchResponse;
+use super::messages::share_fetch_response::PartitionData;
 
 /// Bytes of a response with one partition, without its records.
 const SIZE_HINT: usize = 128;
@@ -23,17 +23,17 @@ pub struct RecordPieces {
 /// Returns the frame of a response. `records` has an element for each partition, in order, which
 /// replaces the partition's `records` field.
 pub fn encode_share_fetch_response(
-    header: &Header,
+    header: &RequestHeader,
     response: &ShareFetchResponse,
     records: &[RecordPieces],
-) -> Result<Vec<FramePiece>, Unencodable> {
+) -> Result<Vec<FramePiece>, EncodeError> {
     let (key, version) = (header.api_key, header.api_version);
     let mut frame = BytesMut::with_capacity(SIZE_HINT * records.len().max(1));
     put_response_header(&mut frame, key, version, header.correlation_id);
     let mut out = Gather::new(frame, true);
     put_body(&mut out, version, response, records)
         .and_then(|()| out.finish())
-        .map_err(|reason| Unencodable::new(key, version, reason))
+        .map_err(|reason| EncodeError::new(key, version, reason))
 }
 
 fn put_body(

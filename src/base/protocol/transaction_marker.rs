@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::latest::write_txn_markers_request::WritableTxnMarker;
+use super::messages::write_txn_markers_request::WritableTxnMarker;
 use crate::batch::TransactionMarker;
 
 /// An empty tagged field that stands for `is_epoch_bumped`, which version 1 lacks. Kafka numbers
@@ -42,7 +42,7 @@ mod tests {
     use kafka_protocol::protocol::{Decodable, Encodable};
 
     use super::*;
-    use crate::protocol::latest::WriteTxnMarkersRequest;
+    use crate::protocol::messages::WriteTxnMarkersRequest;
 
     #[test]
     fn a_marker_survives_the_wire() {

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{RequestStage, StageClock, Unread, Work};
+use ringlog_base::metrics::{Stage, StageClock, Unread, Work};
 use ringlog_base::types::{Monotonic, NodeId, ShardId};
 
 use super::cause::Cause;
@@ -105,11 +105,11 @@ pub(super) fn blame(evidence: &Evidence<'_>) -> Vec<Part> {
     if clock.unread.total_us() * STAGES_PER_REQUEST_MAX >= latency_us {
         parts.extend(blame_unread(evidence));
     }
-    for stage in RequestStage::PATH {
+    for stage in Stage::PATH {
         let us = clock.time_us(stage);
         let span = at..at + Duration::from_micros(us);
         at = span.end;
-        if stage != RequestStage::WaitRecords && us * STAGES_PER_REQUEST_MAX >= latency_us {
+        if stage != Stage::WaitRecords && us * STAGES_PER_REQUEST_MAX >= latency_us {
             parts.extend(blame_stage(evidence, stage, span));
         }
     }
@@ -165,8 +165,8 @@ fn blame_unread(evidence: &Evidence<'_>) -> Vec<Part> {
     parts
 }
 
-fn blame_stage(evidence: &Evidence<'_>, stage: RequestStage, span: Range<Monotonic>) -> Vec<Part> {
-    use RequestStage::*;
+fn blame_stage(evidence: &Evidence<'_>, stage: Stage, span: Range<Monotonic>) -> Vec<Part> {
+    use Stage::*;
     let behind_us = evidence.responded_at.since(span.start).as_micros() as u64;
     let (shard, core) = running_shard(evidence, stage, &span);
     let whole = Part {
@@ -212,10 +212,10 @@ fn blame_stage(evidence: &Evidence<'_>, stage: RequestStage, span: Range<Monoton
 /// Returns the shard that a stage depends on. A read needs both, so the less available one counts.
 fn running_shard(
     evidence: &Evidence<'_>,
-    stage: RequestStage,
+    stage: Stage,
     span: &Range<Monotonic>,
 ) -> (ShardId, Option<Meanwhile>) {
-    use RequestStage::*;
+    use Stage::*;
     let of = |shard| (shard, (evidence.during)(shard, span));
     match stage {
         Enqueue | Append | Write | Flush | Replicate => of(evidence.owner),

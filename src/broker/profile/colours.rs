@@ -53,7 +53,7 @@ pub const CAUSE_COLOURS: &[(&str, u32)] = &[
 mod tests {
     use std::collections::BTreeSet;
 
-    use ringlog_base::metrics::{RequestStage, Unread, Work};
+    use ringlog_base::metrics::{Stage, Unread, Work};
 
     use super::*;
 
@@ -61,12 +61,9 @@ mod tests {
     fn every_stage_has_a_colour_of_its_own() {
         let names = [Unread::SOCKET, Unread::THROTTLE]
             .into_iter()
-            .chain(RequestStage::PATH.map(RequestStage::name));
+            .chain(Stage::PATH.map(Stage::name));
         assert!(names.eq(STAGE_COLOURS.iter().map(|it| it.0)));
-        assert_eq!(
-            BTreeSet::from(RequestStage::PATH).len(),
-            RequestStage::ALL.len()
-        );
+        assert_eq!(BTreeSet::from(Stage::PATH).len(), Stage::ALL.len());
         let colours = BTreeSet::from_iter(STAGE_COLOURS.iter().map(|it| it.1));
         assert_eq!(colours.len(), STAGE_COLOURS.len());
     }

@@ -1,6 +1,6 @@
 //! The sentence that explains a request's cause.
 
-use ringlog_base::metrics::RequestStage;
+use ringlog_base::metrics::Stage;
 
 use super::blame::Part;
 use super::cause::Cause;
@@ -95,7 +95,7 @@ fn sentence(request: &Kept, part: &Part, disk: Option<&Disk>) -> String {
         Cause::PacketLoss => format!("{waited} in the socket while TCP recovered lost packets"),
         Cause::RequestMemory => format!("{waited} for memory that other requests held"),
         Cause::ClientQuota => format!("{waited} because a quota throttled its client"),
-        Cause::SlowClient if stage == RequestStage::Send.name() => {
+        Cause::SlowClient if stage == Stage::Send.name() => {
             format!("The client or the network took {time} to accept the response")
         }
         Cause::SlowClient => {

@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{RequestStage, StageClock, Work};
+use ringlog_base::metrics::{Stage, StageClock, Work};
 use ringlog_base::types::{Monotonic, ShardId};
 
 use super::blame::Part;
@@ -68,7 +68,7 @@ impl Run<'_> {
 /// Returns the time of the stages in which a request occupies its connection's shard.
 #[inline]
 pub(super) fn running_us(clock: &StageClock, shard: ShardId) -> u64 {
-    use RequestStage::{Append, Decode, Session, Validate};
+    use Stage::{Append, Decode, Session, Validate};
     let append_us = clock.time_us(Append) * u64::from(clock.owner() == Some(shard));
     clock.time_us(Decode) + clock.time_us(Validate) + clock.time_us(Session) + append_us
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::metrics::{EventKind, RequestStage};
+use ringlog_base::metrics::{EventKind, Stage};
 
 use super::colours::CAUSE_COLOURS;
 use super::explanation::format_us;
@@ -112,7 +112,7 @@ impl Picture {
 
 fn request_lane<'a>(stages: impl Iterator<Item = (&'a str, u64)>, lead_us: u64) -> Lane {
     // A broker lists the stages in the order in which they were introduced.
-    let position = |name: &str| RequestStage::PATH.iter().position(|it| it.name() == name);
+    let position = |name: &str| Stage::PATH.iter().position(|it| it.name() == name);
     let mut stages = Vec::from_iter(stages);
     stages.sort_by_key(|it| position(it.0));
     let (mut start_us, mut bars) = (lead_us, Vec::new());
@@ -156,11 +156,11 @@ fn colour(event: &Event) -> &'static str {
         return cause;
     }
     match EventKind::from_name(&event.kind) {
-        Some(EventKind::Read) => RequestStage::ReadDisk.name(),
-        Some(EventKind::Write) => RequestStage::Write.name(),
-        Some(EventKind::Flush) => RequestStage::Flush.name(),
-        Some(EventKind::Task) | None => RequestStage::Session.name(),
-        Some(_) => RequestStage::Enqueue.name(),
+        Some(EventKind::Read) => Stage::ReadDisk.name(),
+        Some(EventKind::Write) => Stage::Write.name(),
+        Some(EventKind::Flush) => Stage::Flush.name(),
+        Some(EventKind::Task) | None => Stage::Session.name(),
+        Some(_) => Stage::Enqueue.name(),
     }
 }
 

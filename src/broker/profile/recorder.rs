@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringlog_base::metrics::{ABSENCE_MIN, Event, EventKind, NOTABLE_TIME_MIN, Work};
-use ringlog_base::metrics::{RequestStage, ShardMetrics, StageClock};
+use ringlog_base::metrics::{ShardMetrics, Stage, StageClock};
 use ringlog_base::protocol::Api;
 use ringlog_base::types::{Monotonic, NodeId, ShardId};
 use ringlog_machines::metadata::OwnerTable;
@@ -110,7 +110,7 @@ impl Client {
     }
 
     fn offer_blocker(&self, clock: &StageClock) {
-        let mut own_us = clock.delay_us() - clock.time_us(RequestStage::ReplyQueue);
+        let mut own_us = clock.delay_us() - clock.time_us(Stage::ReplyQueue);
         if clock.api_key() != Api::Produce.code() {
             let at_head = clock.last_lap_at().since(self.responded_at.get());
             own_us = own_us.min(at_head.as_micros() as u64);
@@ -492,7 +492,7 @@ impl Recorder {
         for window in windows.iter_mut().filter(|it| now < it.until) {
             // A window counts every request.
             until = now;
-            let arrival_us = clock.time_us(RequestStage::ReadFrame);
+            let arrival_us = clock.time_us(Stage::ReadFrame);
             let usage = &mut window.part.usage;
             usage.add_arrival(client.peer, &client.id.borrow(), arrival_us);
             if !selects(window) {
@@ -600,14 +600,14 @@ impl Recorder {
     pub(crate) fn follower_stored(
         &self,
         span: Range<Monotonic>,
-        stage: RequestStage,
+        stage: Stage,
         log_dir: Option<u16>,
     ) {
         self.is_follower.set(self.is_enabled);
         let us = span.end.since(span.start).as_micros() as u64;
         self.offer(DelayKind::Follower, span.end, us, None, || {
             let cause = match stage {
-                RequestStage::Flush => Cause::SlowFlush,
+                Stage::Flush => Cause::SlowFlush,
                 _ => Cause::SlowWrite,
             };
             let whole = Part {

@@ -6,7 +6,7 @@ mod verdicts;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{BackgroundWork, RequestStage, ShardMetrics, StageClock, Unread};
+use ringlog_base::metrics::{BackgroundWork, ShardMetrics, Stage, StageClock, Unread};
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_runtime::io::HostTick;
 
@@ -25,7 +25,7 @@ fn ms(ms: u64) -> Monotonic {
 }
 
 /// Returns the clock of a Produce request with these microseconds.
-fn clock(metrics: &ShardMetrics, stages: &[(RequestStage, u64)]) -> StageClock {
+fn clock(metrics: &ShardMetrics, stages: &[(Stage, u64)]) -> StageClock {
     let (mut clock, mut now) = (StageClock::start(0, Monotonic(0)), 0);
     for &(stage, us) in stages {
         now += us * 1000;
@@ -83,10 +83,7 @@ fn kept(clock: &StageClock) -> Arc<Kept> {
 fn the_slowest_of_each_minute_are_kept_and_a_long_poll_is_not_slow() {
     let (metrics, mut minutes) = (ShardMetrics::new(), Minutes::default());
     let mut offer = |now, wait_us, send_us| {
-        let stages = [
-            (RequestStage::WaitRecords, wait_us),
-            (RequestStage::Send, send_us),
-        ];
+        let stages = [(Stage::WaitRecords, wait_us), (Stage::Send, send_us)];
         let clock = clock(&metrics, &stages);
         let minute = minutes.current(Monotonic(now));
         minute.slowest.offer(clock.delay_us(), || kept(&clock));
@@ -118,10 +115,7 @@ fn a_windows_tail_equals_that_of_all_requests_sorted() {
         let mut delays = Vec::new();
         for _ in 0..random.usize(1..3 * DATA_REQUESTS_MAX) {
             let (write, flush) = (random.u64(..1000), random.u64(..1_000_000));
-            let clock = clock(
-                &metrics,
-                &[(RequestStage::Write, write), (RequestStage::Flush, flush)],
-            );
+            let clock = clock(&metrics, &[(Stage::Write, write), (Stage::Flush, flush)]);
             shards[usize::from(random.u8(..8) == 0)].record(&clock, || kept(&clock));
             delays.push(write + flush);
         }
@@ -191,7 +185,7 @@ fn shares(evidence: &Evidence<'_>) -> String {
 
 #[test]
 fn a_shard_gets_only_the_time_of_a_stage_that_it_explains() {
-    use RequestStage::*;
+    use Stage::*;
     for (stage, times, expected) in [
         (Flush, [1, 0, 0, 0], "slow flush 100"),
         // A shard that is busy but responsive does not delay a flush.
@@ -224,10 +218,7 @@ fn a_shard_gets_only_the_time_of_a_stage_that_it_explains() {
 
 #[test]
 fn evidence_of_one_stage_does_not_explain_another() {
-    let stages = [
-        (RequestStage::Enqueue, 40_000),
-        (RequestStage::Flush, 60_000),
-    ];
+    let stages = [(Stage::Enqueue, 40_000), (Stage::Flush, 60_000)];
     let clock = clock(&ShardMetrics::new(), &stages);
     let found = shares(&Evidence {
         during: &|_, span| core([0, 60, 0, 60]).filter(|_| span.start < ms(40)),
@@ -330,7 +321,7 @@ fn the_watchdogs_evidence_refines_only_a_cause_that_it_explains() {
 #[test]
 fn a_request_below_a_millisecond_has_no_cause() {
     for (us, cause) in [(128, Cause::NotSlow), (1000, Cause::SlowFlush)] {
-        let clock = clock(&ShardMetrics::new(), &[(RequestStage::Flush, us)]);
+        let clock = clock(&ShardMetrics::new(), &[(Stage::Flush, us)]);
         assert_eq!(blame(&evidence(&clock))[0].cause, cause);
     }
 }
@@ -338,9 +329,9 @@ fn a_request_below_a_millisecond_has_no_cause() {
 #[test]
 fn a_wait_for_the_store_is_a_delay_and_a_longer_wait_for_records_is_not() {
     let metrics = ShardMetrics::new();
-    let mut clock = clock(&metrics, &[(RequestStage::ReadMemory, 2000)]);
-    clock.end_stage(&metrics, RequestStage::ReadRemote, ms(102));
-    clock.end_stage(&metrics, RequestStage::WaitRecords, ms(500));
+    let mut clock = clock(&metrics, &[(Stage::ReadMemory, 2000)]);
+    clock.end_stage(&metrics, Stage::ReadRemote, ms(102));
+    clock.end_stage(&metrics, Stage::WaitRecords, ms(500));
     assert_eq!(clock.delay_us(), 102_000);
     assert_eq!(clock.delay_span(), ms(0)..ms(102));
     let request = kept(&clock);
@@ -352,7 +343,7 @@ fn a_wait_for_the_store_is_a_delay_and_a_longer_wait_for_records_is_not() {
 
 #[test]
 fn only_the_shard_that_ran_the_stage_is_blamed() {
-    let clock = clock(&ShardMetrics::new(), &[(RequestStage::Flush, 100_000)]);
+    let clock = clock(&ShardMetrics::new(), &[(Stage::Flush, 100_000)]);
     for (hogged, expected) in [(SHARD, "slow flush 100"), (ShardId(1), "CPU hog 100")] {
         let found = shares(&Evidence {
             owner: ShardId(1),
@@ -365,7 +356,7 @@ fn only_the_shard_that_ran_the_stage_is_blamed() {
 
 #[test]
 fn a_queued_request_inherits_a_cause_only_if_that_explains_its_wait() {
-    let queued = clock(&ShardMetrics::new(), &[(RequestStage::ReplyQueue, 100_000)]);
+    let queued = clock(&ShardMetrics::new(), &[(Stage::ReplyQueue, 100_000)]);
     for (flush_ms, expected) in [
         (Some(100), "slow flush 100"),
         (Some(1), "earlier request 100"),
@@ -402,7 +393,7 @@ fn packet_loss_explains_a_wait_in_the_socket_that_has_no_other_cause() {
 
 #[test]
 fn a_queue_on_a_saturated_shard_keeps_both_shares() {
-    let queued = clock(&ShardMetrics::new(), &[(RequestStage::ReplyQueue, 100_000)]);
+    let queued = clock(&ShardMetrics::new(), &[(Stage::ReplyQueue, 100_000)]);
     let found = shares(&Evidence {
         during: &|_, _| core([30, 70, 0, 5]),
         responded_at: ms(100),

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{RequestStage, StageClock};
+use ringlog_base::metrics::{Stage, StageClock};
 use ringlog_base::protocol::Api;
 use serde::{Deserialize, Serialize};
 
@@ -179,8 +179,7 @@ fn summarize_api(api: String, parts: &[&ApiPart], reporter: &Reporter<'_>) -> Ap
     let slowest = list(reporter, by_latency, &Filter::default(), LISTED_MAX);
     ApiProfile {
         count,
-        delay_total_us: stages_us.iter().sum::<u64>()
-            - stages_us[RequestStage::WaitRecords as usize],
+        delay_total_us: stages_us.iter().sum::<u64>() - stages_us[Stage::WaitRecords as usize],
         stages: stage_times(stages_us),
         tail: tail(&api, parts, Start::FirstStage, reporter),
         waits: wait_times(unread_us),
@@ -223,7 +222,7 @@ fn tail(api: &str, parts: &[&ApiPart], start: Start, reporter: &Reporter<'_>) ->
         });
         entry.count += 1;
     }
-    stages_us[RequestStage::WaitRecords as usize] = 0;
+    stages_us[Stage::WaitRecords as usize] = 0;
     let mean = |total| total / explained_count;
     let stages = [
         wait_times(unread_us.map(mean)),

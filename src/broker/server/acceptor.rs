@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_runtime::io::{Accepted, Listener, Notify, Reactor, Semaphore, Watchdog};
 
@@ -139,9 +139,7 @@ impl Acceptor {
             queue.push_back(accepted);
             self.waiting.added.notify_all();
         } else {
-            self.shard
-                .metrics()
-                .count_one(ShardCounter::ConnectionsRefused);
+            self.shard.metrics().count_one(Counter::ConnectionsRefused);
         }
     }
 
@@ -211,9 +209,7 @@ impl Acceptor {
 
     /// Closes a connection above its quota after `delay`, which slows down the client's retries.
     fn throttle(&self, accepted: Accepted, ip: IpAddr, delay: Duration) {
-        self.shard
-            .metrics()
-            .count_one(ShardCounter::ConnectionsRefused);
+        self.shard.metrics().count_one(Counter::ConnectionsRefused);
         let (now, warn_at) = (self.reactor.now(), &self.told.next_throttle_warning);
         if now >= warn_at.get() {
             warn_at.set(now + THROTTLE_WARNING_INTERVAL);
@@ -234,10 +230,7 @@ impl Acceptor {
     fn place(&self, mut accepted: Accepted) {
         if let Some(watchdog) = &self.watchdog {
             if watchdog.is_disconnecting() {
-                return self
-                    .shard
-                    .metrics()
-                    .count_one(ShardCounter::ConnectionsRefused);
+                return self.shard.metrics().count_one(Counter::ConnectionsRefused);
             }
             watchdog.watch(&mut accepted);
         }
@@ -259,9 +252,7 @@ impl Acceptor {
             .peers
             .raise(&self.shard, self.index, ip, of_ip_max);
         let Some(to) = self.counts.add(self.index, ip, raised) else {
-            self.shard
-                .metrics()
-                .count_one(ShardCounter::ConnectionsRefused);
+            self.shard.metrics().count_one(Counter::ConnectionsRefused);
             if self.told.ip_refused.replace(Some(ip)) != Some(ip) {
                 logging::warn!(
                     "rejecting connections from {ip}: it has reached max.connections.per.ip \

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_control::quorum::KafkaClient;
 use ringlog_runtime::io::{Priority, Stream, timed};
 use ringlog_settings::security::listener::ListenerSecurity;
@@ -76,7 +76,7 @@ pub(super) async fn open_session(
         let principal = principal
             .inspect_err(|error| report_failure(node, peer, security, None, &error.to_string()));
         session.begin(&principal.ok()?, None);
-        count(node, ShardCounter::AuthenticationsSucceeded);
+        count(node, Counter::AuthenticationsSucceeded);
     }
     Some((stream, session))
 }
@@ -113,12 +113,12 @@ pub(super) fn controller_session(
     session.is_on_controller = true;
     if session.security.tls.is_some() && session.security.sasl.is_none() {
         session.begin(&client.principal, None);
-        count(node, ShardCounter::AuthenticationsSucceeded);
+        count(node, Counter::AuthenticationsSucceeded);
     }
     session
 }
 
-fn count(node: &Node, counter: ShardCounter) {
+fn count(node: &Node, counter: Counter) {
     node.shard.metrics().count(counter, 1);
 }
 
@@ -129,7 +129,7 @@ fn report_failure(
     user: Option<&str>,
     reason: &str,
 ) {
-    count(node, ShardCounter::AuthenticationsFailed);
+    count(node, Counter::AuthenticationsFailed);
     let now = node.reactor.wall_clock();
     node.audit
         .authentication_failed(now, peer, &listener.name, user, reason);
@@ -241,8 +241,8 @@ fn accept(
     let lifetime = limits.into_iter().flatten().min();
     let lifetime = lifetime.map(|time| time.min(SESSION_TIME_MAX));
     let counter = match session.has_principal() {
-        true => ShardCounter::Reauthentications,
-        false => ShardCounter::AuthenticationsSucceeded,
+        true => Counter::Reauthentications,
+        false => Counter::AuthenticationsSucceeded,
     };
     let principal = format!("User:{user}");
     if !session.begin(&principal, lifetime.map(|time| node.reactor.now() + time)) {

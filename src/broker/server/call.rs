@@ -10,8 +10,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{RequestStage, StageClock};
-use ringlog_base::protocol::Header;
+use ringlog_base::metrics::{Stage, StageClock};
+use ringlog_base::protocol::RequestHeader;
 use ringlog_base::types::TopicIdPartition;
 
 use super::connection_memory::RequestCharge;
@@ -32,7 +32,7 @@ pub(super) type SharedClock = Rc<Cell<StageClock>>;
 /// A request on its way to its handler.
 pub(super) struct Call {
     pub(super) node: Rc<Node>,
-    pub(super) header: Header,
+    pub(super) header: RequestHeader,
     pub(super) clock: SharedClock,
     pub(super) session: Rc<Session>,
     pub(super) charge: Rc<RequestCharge>,
@@ -64,7 +64,7 @@ impl Call {
     }
 
     /// Ends a stage of this request.
-    pub(super) fn lap(&self, stage: RequestStage) {
+    pub(super) fn lap(&self, stage: Stage) {
         lap(&self.node, &self.clock, stage);
     }
 
@@ -79,7 +79,7 @@ impl Call {
 }
 
 /// Ends a stage of a request on this shard.
-pub(super) fn lap(node: &Node, clock: &SharedClock, stage: RequestStage) {
+pub(super) fn lap(node: &Node, clock: &SharedClock, stage: Stage) {
     let mut running = clock.get();
     let now = node.reactor.now();
     running.end_stage(node.shard.metrics(), stage, now);

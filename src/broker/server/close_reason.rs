@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringlog_base::protocol::{Api, EncodeError, FrameError, Header, MalformedFrame, Unencodable};
+use ringlog_base::protocol::{Api, EncodeError, FrameError, MalformedFrame, RequestHeader};
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
 use ringlog_runtime::io::Reactor;
 
@@ -31,7 +31,7 @@ pub(super) enum CloseReason {
         capacity: usize,
     },
     #[error("cannot encode the response: {0}")]
-    Encode(#[from] Unencodable),
+    Encode(#[from] EncodeError),
     #[error("a Produce request with acks=0 failed: {0}")]
     UnacknowledgedProduce(String),
     #[error("records in a response became unavailable before they were sent: {0}")]
@@ -104,7 +104,7 @@ pub(super) struct ProbeWarnings {
     next_tls_at: Cell<Monotonic>,
 }
 
-pub(super) fn malformed(header: &Header, error: MalformedFrame) -> CloseReason {
+pub(super) fn malformed(header: &RequestHeader, error: MalformedFrame) -> CloseReason {
     CloseReason::Malformed {
         api: header.api_key,
         error,

@@ -25,7 +25,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{ShardCounter, ShardGauge, TrafficCounter, Unread};
+use ringlog_base::metrics::{Counter, Gauge, TrafficCounter, Unread};
 use ringlog_base::protocol::{
     Api, FRAME_PREFIX_SIZE, OnDisconnect, OrderingClass, request_frame_size,
 };
@@ -377,7 +377,7 @@ impl ConnectionState {
         let must_wait =
             || !window.borrow_mut().has_room(node.reactor.recent()) && !self.stop_reading.get();
         if must_wait() {
-            node.shard.metrics().count_one(ShardCounter::ProducePauses);
+            node.shard.metrics().count_one(Counter::ProducePauses);
             while must_wait() {
                 let changed = self.changed.notified();
                 if node.reactor.timeout(REAP_INTERVAL, changed).await.is_none() {
@@ -431,7 +431,7 @@ impl ConnectionState {
             reason.log(self.peer, &node.reactor, &node.probe_warnings);
             if reason.is_malformed() {
                 let metrics = node.shard.metrics();
-                metrics.count_one(ShardCounter::RequestsMalformed);
+                metrics.count_one(Counter::RequestsMalformed);
             }
         }
     }
@@ -470,7 +470,7 @@ pub(super) async fn serve_session<R>(
     state.login.replace(connection.login);
     state.close_if_revoked(&node);
     let metrics = node.shard.metrics();
-    metrics.adjust_gauge(ShardGauge::Connections, 1);
+    metrics.adjust_gauge(Gauge::Connections, 1);
     let sending = node
         .reactor
         .spawn(send_replies(Rc::clone(&node), Rc::clone(&state), writer));
@@ -512,7 +512,7 @@ pub(super) async fn serve_session<R>(
         }
         _ => {}
     }
-    metrics.adjust_gauge(ShardGauge::Connections, -1);
+    metrics.adjust_gauge(Gauge::Connections, -1);
     departure
 }
 
@@ -643,10 +643,7 @@ async fn read_request(
     state.last_activity.set(complete);
     state.session.request_arrived.notify_all();
     let metrics = node.shard.metrics();
-    metrics.count(
-        ShardCounter::ReceivedBytes,
-        (FRAME_PREFIX_SIZE + size) as u64,
-    );
+    metrics.count(Counter::ReceivedBytes, (FRAME_PREFIX_SIZE + size) as u64);
     state.traffic.add_in(FRAME_PREFIX_SIZE + size, 1);
     state
         .weight

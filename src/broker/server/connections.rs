@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{Baseline, ConnectionActivity, ShardCounter};
+use ringlog_base::metrics::{Baseline, ConnectionActivity, Counter};
 use ringlog_runtime::io::Notify;
 
 use super::connection::departure::Departure;
@@ -243,7 +243,7 @@ fn report_overdue(node: &Node, peer: SocketAddr, why: Overdue) {
     match why {
         Overdue::Idle => {
             let metrics = node.shard.metrics();
-            metrics.count_one(ShardCounter::ConnectionsIdleClosed);
+            metrics.count_one(Counter::ConnectionsIdleClosed);
             logging::debug!(%peer, "connection closed: idle");
         }
         // Health checks and the controller's watch never authenticate.

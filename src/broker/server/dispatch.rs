@@ -5,9 +5,9 @@ use std::future::Future;
 use std::rc::Rc;
 
 use futures_lite::future;
-use ringlog_base::metrics::{RequestStage, StageClock, Unread};
+use ringlog_base::metrics::{Stage, StageClock, Unread};
 use ringlog_base::protocol::{
-    Api, CheckedBody, Header, OnDisconnect, OrderingClass, Parsed, unknown_version_reply,
+    Api, CheckedBody, OnDisconnect, OrderingClass, Parsed, RequestHeader, unknown_version_reply,
 };
 use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::timed;
@@ -75,7 +75,7 @@ pub(super) async fn dispatch(
             ordering: OrderingClass::OnReply,
         });
     }
-    let parsed = Header::parse(frame.bytes)?;
+    let parsed = RequestHeader::parse(frame.bytes)?;
     let (api, version) = parsed.api_and_version();
     admit(node, session, api, arrival)?;
     match parsed {
@@ -157,7 +157,7 @@ async fn pace(node: &Node, api: Api, work: usize) {
 }
 
 /// Records the client ID of a request.
-fn identify(node: &Node, session: &Session, client: &Client, header: &Header) {
+fn identify(node: &Node, session: &Session, client: &Client, header: &RequestHeader) {
     let id = header.client_id.as_deref().unwrap_or_default();
     client.set_id(id);
     if session.has_uncounted_handshake.take() {
@@ -183,7 +183,7 @@ fn admit(node: &Node, session: &Session, api: Api, arrival: Arrival) -> Result<(
 async fn admit_answer(
     node: &Node,
     session: &Session,
-    header: &Header,
+    header: &RequestHeader,
     body: &CheckedBody,
     charge: &RequestCharge,
     gone: impl Future<Output = std::io::Error>,
@@ -216,7 +216,7 @@ fn start_clock(node: &Node, key: Api, arrival: Arrival) -> SharedClock {
     let metrics = node.shard.metrics();
     let mut clock = StageClock::start(key.code(), arrival.began);
     clock.unread = arrival.unread;
-    clock.end_stage(metrics, RequestStage::Admit, arrival.admitted);
-    clock.end_stage(metrics, RequestStage::ReadFrame, arrival.complete);
+    clock.end_stage(metrics, Stage::Admit, arrival.admitted);
+    clock.end_stage(metrics, Stage::ReadFrame, arrival.complete);
     Rc::new(Cell::new(clock))
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ringlog_base::metrics::{
-    Broker, Buckets, CONTENT_TYPE, LogDirSpace, ProcessLimits, ShardCounter, ShardGauge, Snapshot,
+    Broker, Buckets, CONTENT_TYPE, Counter, Gauge, LogDirSpace, ProcessLimits, Snapshot,
     disks_text, log_dir_space_text, process_text, prometheus_text,
 };
 use ringlog_base::protocol::Api;
@@ -261,12 +261,12 @@ struct ShardStatus {
 impl ShardStatus {
     fn new(snapshot: &Snapshot) -> ShardStatus {
         ShardStatus {
-            connections: snapshot.gauge(ShardGauge::Connections),
-            partitions: snapshot.gauge(ShardGauge::Partitions),
-            offline_partitions: snapshot.gauge(ShardGauge::OfflinePartitions),
-            log_size_bytes: snapshot.gauge(ShardGauge::LogSizeBytes),
-            request_memory_bytes: snapshot.gauge(ShardGauge::RequestMemoryBytes),
-            disk_errors: snapshot.counter(ShardCounter::DiskErrors),
+            connections: snapshot.gauge(Gauge::Connections),
+            partitions: snapshot.gauge(Gauge::Partitions),
+            offline_partitions: snapshot.gauge(Gauge::OfflinePartitions),
+            log_size_bytes: snapshot.gauge(Gauge::LogSizeBytes),
+            request_memory_bytes: snapshot.gauge(Gauge::RequestMemoryBytes),
+            disk_errors: snapshot.counter(Counter::DiskErrors),
         }
     }
 }

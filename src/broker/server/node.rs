@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::{ShardCounter, ShardGauge, ShardMetrics};
-use ringlog_base::protocol::Header;
+use ringlog_base::metrics::{Counter, Gauge, ShardMetrics};
+use ringlog_base::protocol::RequestHeader;
 use ringlog_runtime::io::{Notify, Reactor, Semaphore};
 use ringlog_settings::config::BrokerConfig;
 use ringlog_settings::security::acl::StandardAuthorizer;
@@ -93,7 +93,7 @@ impl Node {
         match memory.try_acquire(size) {
             Some(permit) => permit,
             None => {
-                self.shard.metrics().count_one(ShardCounter::AdmissionWaits);
+                self.shard.metrics().count_one(Counter::AdmissionWaits);
                 memory.acquire(size).await
             }
         }
@@ -109,7 +109,11 @@ impl Node {
     }
 
     /// Returns the budget for what a request takes beyond its frame.
-    pub(super) fn memory_to_decode(&self, header: &Header, session: &Session) -> &RequestMemory {
+    pub(super) fn memory_to_decode(
+        &self,
+        header: &RequestHeader,
+        session: &Session,
+    ) -> &RequestMemory {
         let client_id = header.client_id.as_deref().unwrap_or_default();
         let is_broker = is_follower(header.api_key, client_id.as_bytes());
         match &self.follower_memory {
@@ -136,14 +140,11 @@ impl Node {
     pub(super) fn set_memory_gauges(&self, metrics: &ShardMetrics) {
         let requests = &self.request_memory;
         for (gauge, value) in [
-            (ShardGauge::RequestMemoryBytes, requests.used()),
-            (ShardGauge::RequestMemoryLimitBytes, requests.capacity()),
-            (ShardGauge::RequestMemoryWaiters, self.waiting_for_memory()),
-            (ShardGauge::ResponseMemoryBytes, self.response_memory.used()),
-            (
-                ShardGauge::UnsentResponseBytes,
-                self.unsent_responses.size(),
-            ),
+            (Gauge::RequestMemoryBytes, requests.used()),
+            (Gauge::RequestMemoryLimitBytes, requests.capacity()),
+            (Gauge::RequestMemoryWaiters, self.waiting_for_memory()),
+            (Gauge::ResponseMemoryBytes, self.response_memory.used()),
+            (Gauge::UnsentResponseBytes, self.unsent_responses.size()),
         ] {
             metrics.set_gauge(gauge, i64::try_from(value).unwrap_or(i64::MAX));
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_lite::future::or;
-use ringlog_base::metrics::{ProcessLimits, ShardCounter};
+use ringlog_base::metrics::{Counter, ProcessLimits};
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_machines::metadata::Endpoint;
 use ringlog_runtime::io::{
@@ -530,7 +530,7 @@ fn handle(node: &Rc<Node>, connections: &Connections, event: ServerEvent) {
 
 async fn serve_incoming(node: Rc<Node>, connections: Connections, incoming: Incoming) {
     let metrics = node.shard.metrics();
-    metrics.count_one(ShardCounter::ConnectionsAccepted);
+    metrics.count_one(Counter::ConnectionsAccepted);
     let source = Source {
         listener: incoming.listener,
         ip: incoming.ip,

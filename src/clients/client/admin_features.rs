@@ -7,6 +7,7 @@ use ringlog_base::types::NodeId;
 
 use super::admin::{Admin, millis};
 use super::admin_cluster::text;
+use super::connection::API_VERSIONS_VERSION;
 use super::error::ClientError;
 
 /// A feature, as one broker reports it.
@@ -24,7 +25,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn describe_features(&self, broker: NodeId) -> Result<Vec<FeatureView>, ClientError> {
         let connection = self.client.connection(broker).await?;
-        let version = connection.version_of::<ApiVersionsRequest>(i16::MAX)?;
+        let version = connection.version_of::<ApiVersionsRequest>(API_VERSIONS_VERSION)?;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("ringlog"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));

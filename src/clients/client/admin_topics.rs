@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::latest::DescribeLogDirsRequest;
-use ringlog_base::protocol::latest::describe_log_dirs_response::DescribeLogDirsResult;
 use ringlog_base::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ringlog_base::protocol::messages::delete_topics_request::DeleteTopicState;
-use ringlog_base::protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
+use ringlog_base::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use ringlog_base::protocol::messages::{
+    CreatePartitionsRequest, DeleteTopicsRequest, DescribeLogDirsRequest,
+};
 use ringlog_base::protocol::{Api, RemoteLog, from_uuid, to_uuid};
 use ringlog_base::types::{KafkaErrorCode, NodeId, Offset, TopicId, TopicPartition};
 

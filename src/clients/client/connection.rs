@@ -20,7 +20,7 @@ use kafka_protocol::protocol::Request;
 use ringlog_base::protocol::layout::Versions;
 use ringlog_base::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use ringlog_base::protocol::{
-    Api, FRAME_PREFIX_SIZE, StrBytes, Unencodable, decode_response, encode_request_frame,
+    Api, EncodeError, FRAME_PREFIX_SIZE, StrBytes, decode_response, encode_request,
     leading_throttle_time_ms, response_correlation_id, response_frame_size,
 };
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
@@ -46,6 +46,9 @@ const READ_SIZE_MIN: usize = 64 << 10;
 
 /// The position of the error code in an ApiVersions response, after the correlation ID.
 const API_VERSIONS_ERROR_POSITION: usize = 4;
+
+/// Version 5 adds nothing that the client uses, and most brokers would need a second request.
+pub(super) const API_VERSIONS_VERSION: i16 = 4;
 
 /// A connection after its handshake. Clones share it; it closes when the last one is dropped.
 #[derive(Clone)]
@@ -279,13 +282,8 @@ impl Connection {
     }
 
     /// Returns the newest version of `api` that both sides support and that is at most `max`.
-    /// The types in [`messages`](ringlog_base::protocol::messages) can encode it.
     #[doc(hidden)]
     pub fn version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
-        self.common_version(api, max.min(api.row().decoded.max))
-    }
-
-    fn common_version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
         let ours = api.row().served;
         let theirs = self.handle.versions.iter().find(|(key, _)| *key == api);
         let newest = theirs.map(|(_, theirs)| {
@@ -298,7 +296,7 @@ impl Connection {
     /// Returns the newest version of request `R` that both sides support, up to `max`.
     #[doc(hidden)]
     pub fn version_of<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
-        self.common_version(Api::of::<R>(), max.min(R::VERSIONS.max))
+        self.version(Api::of::<R>(), max)
     }
 
     /// Returns the error for a broker that has no version of `api` that can express the request.
@@ -333,7 +331,7 @@ impl Connection {
         let slot = shared.slots.acquire(1).await;
         let api = Api::of::<R>();
         let answer = shared.send(slot, api, timeout, &|correlation_id, client_id| {
-            let frame = encode_request_frame(version, correlation_id, Some(client_id), request)?;
+            let frame = encode_request(version, correlation_id, Some(client_id), request)?;
             Ok(vec![frame])
         })?;
         self.decode::<R>(version, answer.await?)
@@ -409,7 +407,7 @@ impl Connection {
 }
 
 /// Encodes a request for a correlation ID and a client ID.
-type Encode<'a> = &'a dyn Fn(i32, &str) -> Result<Vec<Bytes>, Unencodable>;
+type Encode<'a> = &'a dyn Fn(i32, &str) -> Result<Vec<Bytes>, EncodeError>;
 
 impl Shared {
     fn send(
@@ -672,7 +670,7 @@ async fn watch_deadlines(shared: Rc<Shared>) {
 /// rejects that, retries with the version that it names (KIP-511).
 async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, ClientError> {
     let api = Api::ApiVersions;
-    let mut version = api.row().decoded.max;
+    let mut version = API_VERSIONS_VERSION;
     let (answer_version, frame) = loop {
         let frame = ask_versions(shared, version).await?;
         let code = frame
@@ -715,7 +713,7 @@ async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, Client
         Api::ApiVersions,
         timeout,
         &|correlation_id, client_id| {
-            Ok(vec![encode_request_frame(
+            Ok(vec![encode_request(
                 version,
                 correlation_id,
                 Some(client_id),

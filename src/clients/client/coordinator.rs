@@ -6,19 +6,14 @@ use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::{
-    DescribeShareGroupOffsetsRequest, StreamsGroupDescribeRequest,
-};
 use ringlog_base::protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
-    TxnOffsetCommitRequest,
-};
-use ringlog_base::protocol::messages::{
-    AlterShareGroupOffsetsRequest, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
-    DeleteGroupsRequest, DeleteShareGroupOffsetsRequest, DescribeGroupsRequest,
-    FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
-    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ShareGroupDescribeRequest,
-    ShareGroupHeartbeatRequest, SyncGroupRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterShareGroupOffsetsRequest,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteGroupsRequest,
+    DeleteShareGroupOffsetsRequest, DescribeGroupsRequest, DescribeShareGroupOffsetsRequest,
+    EndTxnRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest, InitProducerIdRequest,
+    JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest,
+    OffsetFetchRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+    StreamsGroupDescribeRequest, SyncGroupRequest, TxnOffsetCommitRequest,
 };
 use ringlog_base::types::{KafkaErrorCode, NodeId};
 use ringlog_runtime::io::Semaphore;
@@ -153,7 +148,7 @@ impl Coordinator {
         build: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, ClientError> {
         let connection = self.link().await?.connection;
-        let version = connection.version_of::<R>(version_max)?;
+        let version = connection.version_of::<R>(version_max.min(R::VERSION_MAX))?;
         let request = build(version);
         let response = connection.call_within(version, &request, timeout).await?;
         let is_about_coordinator =
@@ -253,13 +248,18 @@ impl Coordinator {
 
 /// A request that is sent to a group or transaction coordinator.
 pub(super) trait GroupRequest: Request {
+    /// The newest version that the client can fill in.
+    const VERSION_MAX: i16 = i16::MAX;
+
     /// Returns the codes of all fields in which any version reports a coordinator error.
     fn error_codes(response: &Self::Response) -> impl Iterator<Item = i16>;
 }
 
 macro_rules! group_requests {
-    ($($request:ty: |$response:ident| $codes:expr;)*) => {$(
+    ($($request:ty $([..=$version_max:literal])?: |$response:ident| $codes:expr;)*) => {$(
         impl GroupRequest for $request {
+            $(const VERSION_MAX: i16 = $version_max;)?
+
             fn error_codes($response: &Self::Response) -> impl Iterator<Item = i16> {
                 $codes.into_iter()
             }
@@ -267,6 +267,7 @@ macro_rules! group_requests {
     )*};
 }
 
+// Later versions of the three with a limit name topics by their IDs.
 group_requests! {
     AddOffsetsToTxnRequest: |response| [response.error_code];
     AddPartitionsToTxnRequest: |response| {
@@ -291,12 +292,12 @@ group_requests! {
     InitProducerIdRequest: |response| [response.error_code];
     JoinGroupRequest: |response| [response.error_code];
     LeaveGroupRequest: |response| [response.error_code];
-    OffsetCommitRequest: |response| {
+    OffsetCommitRequest [..=9]: |response| {
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.map(|it| it.error_code)
     };
     OffsetDeleteRequest: |response| [response.error_code];
-    OffsetFetchRequest: |response| {
+    OffsetFetchRequest [..=9]: |response| {
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let groups = response.groups.iter().map(|it| it.error_code);
         groups.chain([response.error_code]).chain(partitions.map(|it| it.error_code))
@@ -305,7 +306,7 @@ group_requests! {
     ShareGroupHeartbeatRequest: |response| [response.error_code];
     StreamsGroupDescribeRequest: |response| response.groups.iter().map(|it| it.error_code);
     SyncGroupRequest: |response| [response.error_code];
-    TxnOffsetCommitRequest: |response| {
+    TxnOffsetCommitRequest [..=5]: |response| {
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.map(|it| it.error_code)
     };

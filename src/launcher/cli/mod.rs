@@ -7,6 +7,7 @@
     reason = "the command line talks to the terminal and reads files"
 )]
 
+pub mod allocator;
 pub mod client;
 pub mod cluster;
 pub mod disk_probe;

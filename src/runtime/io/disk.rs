@@ -19,7 +19,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::{BackgroundWork, Distribution, ShardCounter, ShardMetrics, Work};
+use ringlog_base::metrics::{BackgroundWork, Counter, Distribution, ShardMetrics, Work};
 use ringlog_base::types::Monotonic;
 
 use super::buffer::{BufferFiller, BufferSide};
@@ -568,11 +568,11 @@ impl File {
 
     fn count_write(&self, position: u64, buffer: &WriteBuffer) {
         let (metrics, size) = (&self.disk.metrics, buffer.size() as u64);
-        metrics.count(ShardCounter::DiskZeroCopyBytes, buffer.shared_size() as u64);
-        metrics.count_one(ShardCounter::DiskWrites);
-        metrics.count(ShardCounter::DiskWrittenBytes, size);
+        metrics.count(Counter::DiskZeroCopyBytes, buffer.shared_size() as u64);
+        metrics.count_one(Counter::DiskWrites);
+        metrics.count(Counter::DiskWrittenBytes, size);
         if position + size > self.size() {
-            metrics.count_one(ShardCounter::DiskExtendingWrites);
+            metrics.count_one(Counter::DiskExtendingWrites);
         }
         metrics.record(Distribution::DiskWriteSize, size);
     }
@@ -641,9 +641,9 @@ impl File {
                 async { on_file!(&file.side, file => file.read_at(position, size).await) };
             let read = file.disk.measure(operation, reading).await;
             let metrics = &file.disk.metrics;
-            metrics.count_one(ShardCounter::DiskReads);
+            metrics.count_one(Counter::DiskReads);
             if let Ok(bytes) = &read {
-                metrics.count(ShardCounter::DiskReadBytes, bytes.len() as u64);
+                metrics.count(Counter::DiskReadBytes, bytes.len() as u64);
             }
             read
         })

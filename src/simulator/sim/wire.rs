@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::Request;
 use ringlog_base::protocol::messages::TopicName;
 use ringlog_base::protocol::{
-    FRAME_PREFIX_SIZE, StrBytes, decode_response, encode_request_frame, response_correlation_id,
+    FRAME_PREFIX_SIZE, StrBytes, decode_response, encode_request, response_correlation_id,
     response_frame_size,
 };
 use ringlog_runtime::io::{Closer, Reactor, Reader, Writer};
@@ -68,7 +68,7 @@ impl Wire {
     pub(super) fn frame<R: Request>(&mut self, version: i16, request: &R) -> Bytes {
         let correlation_id = self.next_correlation_id;
         self.next_correlation_id += 1;
-        encode_request_frame(version, correlation_id, Some(CLIENT_ID), request)
+        encode_request(version, correlation_id, Some(CLIENT_ID), request)
             .expect("a request that the version can say")
     }
 

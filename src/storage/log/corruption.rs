@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use ringlog_base::metrics::{ShardCounter, ShardMetrics};
+use ringlog_base::metrics::{Counter, ShardMetrics};
 
 use crate::log::LogError;
 
@@ -34,7 +34,7 @@ impl Corruptions {
         if places.len() == PLACES_MAX || !places.insert((path.clone(), *position)) {
             return;
         }
-        metrics.count_one(ShardCounter::CorruptBatches);
+        metrics.count_one(Counter::CorruptBatches);
         logging::error!(
             path = %path.display(), position, fault,
             "corrupt log file; reads that need the corrupt data fail, and all other records are \

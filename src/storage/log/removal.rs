@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{ShardCounter, Work};
+use ringlog_base::metrics::{Counter, Work};
 use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{File, Notify, OpenOptions};
 
@@ -314,7 +314,7 @@ impl Removals {
             let step_size = pace.step_size.min(left);
             if step_size > STEP_SIZE_MIN {
                 let metrics = self.directory.metrics();
-                metrics.count(ShardCounter::HurriedRemovalBytes, step_size);
+                metrics.count(Counter::HurriedRemovalBytes, step_size);
             }
             if left <= pace.step_size {
                 break;

@@ -6,7 +6,7 @@ use std::cell::{Ref, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_runtime::io::Notify;
 use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
 
@@ -89,10 +89,10 @@ impl Scheduling {
         self.disk.count(transfers, counts.appended_size, now);
         self.directory
             .metrics()
-            .count(ShardCounter::DiskRounds, counts.round_count);
+            .count(Counter::DiskRounds, counts.round_count);
         (0..counts.round_count)
             .for_each(|_| self.directory.landmarks().count_path(|| WritePath::Round));
-        (self.directory.metrics()).count(ShardCounter::JournalPacedBytes, counts.paced_size);
+        (self.directory.metrics()).count(Counter::JournalPacedBytes, counts.paced_size);
     }
 
     /// Returns the counter of appended bytes that the disk has not written yet.

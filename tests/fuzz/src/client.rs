@@ -26,9 +26,9 @@ use ringlog_base::protocol::messages::metadata_response::{
 };
 use ringlog_base::protocol::messages::*;
 use ringlog_base::protocol::{
-    Api, FRAME_PREFIX_SIZE, Header, Parsed, StrBytes, api_versions_response, to_uuid,
+    Api, FRAME_PREFIX_SIZE, Parsed, RequestHeader, StrBytes, api_versions_response, to_uuid,
 };
-use ringlog_base::types::TopicId;
+use ringlog_base::types::{Release, TopicId};
 use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 use ringlog_runtime::io::{Accepted, Reactor};
 
@@ -180,7 +180,7 @@ fn take_frame(buffer: &mut BytesMut) -> Option<Bytes> {
 
 /// The next answer of the script; `None` closes the connection.
 fn answer(frame: Bytes, script: &Script) -> Option<Bytes> {
-    let Ok(Parsed::Request { header, .. }) = Header::parse(frame) else {
+    let Ok(Parsed::Request { header, .. }) = RequestHeader::parse(frame) else {
         panic!("our client sent what is no request");
     };
     let all = std::mem::take(&mut *script.borrow_mut());
@@ -213,10 +213,12 @@ fn answer(frame: Bytes, script: &Script) -> Option<Bytes> {
 }
 
 /// What a broker with one topic of two partitions would say.
-fn sound(header: &Header) -> Bytes {
+fn sound(header: &RequestHeader) -> Bytes {
     let version = header.api_version;
     let encoded = match header.api_key {
-        Api::ApiVersions => header.encode_response(&api_versions_response(version, 0)),
+        Api::ApiVersions => {
+            header.encode_response(&api_versions_response(version, 0, Release::CURRENT))
+        }
         Api::Metadata => header.encode_response(&metadata()),
         Api::ListOffsets => header.encode_response(&list_offsets()),
         Api::Fetch => header.encode_response(&fetched(version)),
@@ -278,7 +280,7 @@ fn fetched(version: i16) -> FetchResponse {
 }
 
 /// Made from the layout: the right shape, and numbers that mean nothing.
-fn sampled(header: &Header) -> Bytes {
+fn sampled(header: &RequestHeader) -> Bytes {
     let fill = Fill {
         element_count: 1,
         text_size: 1,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::Request;
 use ringlog_base::for_request_type;
 use ringlog_base::protocol::{
-    FRAME_PREFIX_SIZE, Header, Parsed, Unencodable, encode_request_frame, request_frame_size,
+    EncodeError, FRAME_PREFIX_SIZE, Parsed, RequestHeader, encode_request, request_frame_size,
 };
 
 use crate::input::Input;
@@ -37,13 +37,13 @@ pub fn run(data: &[u8]) {
     if request_frame_size(size, FRAME_SIZE_MAX).is_err() {
         return;
     }
-    if let Ok(Parsed::Request { header, body }) = Header::parse(frame) {
+    if let Ok(Parsed::Request { header, body }) = RequestHeader::parse(frame) {
         for_request_type!(header.api_key, check(&header, body));
     }
 }
 
 /// What is decoded takes the memory that was promised, can be said again, and says the same then.
-fn check<R: Request + PartialEq + Debug>(header: &Header, body: Bytes) {
+fn check<R: Request + PartialEq + Debug>(header: &RequestHeader, body: Bytes) {
     let (key, version) = (header.api_key, header.api_version);
     let (peak, checked) = measured(|| key.check_request(version, body));
     assert!(
@@ -58,11 +58,12 @@ fn check<R: Request + PartialEq + Debug>(header: &Header, body: Bytes) {
         "{key} v{version} took {peak} bytes, not {promised}"
     );
     let Ok(request) = request else { return };
-    let encode = |request: &R| encode_request_frame(version, 1, None, request);
+    let encode = |request: &R| encode_request(version, 1, None, request);
     let Some(again) = encoded(encode(&request), &request) else {
         return;
     };
-    let Ok(Parsed::Request { body, .. }) = Header::parse(again.slice(FRAME_PREFIX_SIZE..)) else {
+    let Ok(Parsed::Request { body, .. }) = RequestHeader::parse(again.slice(FRAME_PREFIX_SIZE..))
+    else {
         panic!("{request:?} comes back as no request");
     };
     let decoded: R = header.decode_request(body).expect("a body of ours");
@@ -73,7 +74,7 @@ fn check<R: Request + PartialEq + Debug>(header: &Header, body: Bytes) {
 /// The frame of a message that was decoded; `None` for one that the crate reads and cannot write: a
 /// tag above 2^31 is negative to it, and its encoder begins at tag 0
 /// (`write_unknown_tagged_fields`, kafka-protocol 0.18).
-pub(crate) fn encoded(encoded: Result<Bytes, Unencodable>, message: &impl Debug) -> Option<Bytes> {
+pub(crate) fn encoded(encoded: Result<Bytes, EncodeError>, message: &impl Debug) -> Option<Bytes> {
     let error = match encoded {
         Ok(frame) => return Some(frame),
         Err(error) => error,

@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 use ringlog_base::for_request_type;
-use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE, Header, decode_response};
+use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE, RequestHeader, decode_response};
 
 use crate::input::Input;
 use crate::memory::measured;
@@ -45,7 +45,7 @@ where
     let Ok(response) = decode_response::<R>(version, frame) else {
         return;
     };
-    let header = Header {
+    let header = RequestHeader {
         api_key: key,
         api_version: version,
         correlation_id: 1,

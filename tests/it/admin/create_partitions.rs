@@ -10,7 +10,7 @@ use kafka_protocol::messages::create_partitions_request::{
 };
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, MetadataRequest};
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
@@ -83,7 +83,7 @@ fn partitions_are_added_in_every_version_and_serve_at_once() {
     let topic = create(&mut wire, "t", 1, &[]);
     produce(&mut wire, &topic, 0, &batch(&["before"]));
     let mut count = 1;
-    for version in versions(ApiKey::CreatePartitions) {
+    for version in versions(Api::CreatePartitions) {
         let results = grow_in(&mut wire, version, vec![grown("t", count + 2)]);
         assert_eq!(results, [("t".to_owned(), 0, None)], "version {version}");
         for partition in count..count + 2 {
@@ -140,7 +140,7 @@ fn what_is_refused_is_refused_with_kafkas_code_and_sentence() {
             "The manual partition assignment includes the broker 3 more than once.",
         ),
     ];
-    for version in versions(ApiKey::CreatePartitions) {
+    for version in versions(Api::CreatePartitions) {
         for (asked, error, message) in &cases {
             let expected = (
                 asked.name.to_string(),

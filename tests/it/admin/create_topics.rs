@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest,
 };
 use ringlog_base::metrics::Gauge;
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode::{
     self, InvalidConfig, InvalidPartitions, InvalidReplicaAssignment, InvalidReplicationFactor,
     InvalidRequest, InvalidTopicException, PolicyViolation, TopicAlreadyExists,
@@ -69,7 +69,7 @@ fn delete_by_id(wire: &mut Wire, topic: &Topic) -> i16 {
 fn every_version_creates() {
     let broker = TestBroker::start(&["num.partitions=2"]);
     let mut wire = broker.connect();
-    for version in versions(ApiKey::CreateTopics) {
+    for version in versions(Api::CreateTopics) {
         let name = format!("created-{version}");
         let configs = [("retention.ms", "1234567"), ("segment.bytes", "2097152")];
         let created = ask(&mut wire, version, new_topic(&name, 5, &configs));
@@ -157,7 +157,7 @@ fn what_cannot_be_created_is_refused_with_kafkas_codes() {
             InvalidRequest,
         ),
     ];
-    for version in versions(ApiKey::CreateTopics) {
+    for version in versions(Api::CreateTopics) {
         for (topic, expected) in &cases {
             let refused = ask(&mut wire, version, topic.clone());
             let message = refused.error_message.unwrap_or_default();
@@ -189,7 +189,7 @@ fn validate_only_checks_and_creates_nothing() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     create(&mut wire, "there", 1, &[]);
-    for version in versions(ApiKey::CreateTopics) {
+    for version in versions(Api::CreateTopics) {
         for (name, expected) in [("new", 0), ("there", code(ErrorCode::TopicAlreadyExists))] {
             let request = CreateTopicsRequest::default()
                 .with_topics(vec![new_topic(name, 1, &[])])
@@ -205,7 +205,7 @@ fn a_topic_made_again_is_another_one_and_empty() {
     let mut broker = TestBroker::start(&["log.segment.delete.delay.ms=0"]);
     let mut wire = broker.connect();
     let mut before: Option<Topic> = None;
-    for version in versions(ApiKey::DeleteTopics) {
+    for version in versions(Api::DeleteTopics) {
         let topic = create(&mut wire, "again", 2, &[]);
         for partition in 0..2 {
             assert_eq!(end_offset(&mut wire, &topic, partition), 0, "old records");
@@ -291,7 +291,7 @@ fn deletion_can_be_forbidden() {
     let broker = TestBroker::start(&["delete.topic.enable=false"]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "kept", 1, &[]);
-    for version in versions(ApiKey::DeleteTopics) {
+    for version in versions(Api::DeleteTopics) {
         let expected = match version {
             ..3 => ErrorCode::InvalidRequest,
             _ => ErrorCode::TopicDeletionDisabled,

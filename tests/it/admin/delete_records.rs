@@ -5,7 +5,7 @@ use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use ringlog_base::batch::Codec;
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
@@ -42,7 +42,7 @@ fn values_from(wire: &mut Wire, topic: &Topic, offset: i64) -> Vec<String> {
 fn readers_find_a_later_start() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
-    for version in versions(ApiKey::DeleteRecords) {
+    for version in versions(Api::DeleteRecords) {
         let topic = create(&mut wire, &format!("t{version}"), 1, &[]);
         produce_each(&mut wire, &topic, 0..10);
         let delete =
@@ -117,7 +117,7 @@ fn each_partition_has_its_own_answer() {
         of(&both.name, &[(0, 0)]),
         of("__consumer_offsets", &[(0, 0)]),
     ]);
-    for version in versions(ApiKey::DeleteRecords) {
+    for version in versions(Api::DeleteRecords) {
         let response = wire.call(version, &request);
         let answers = response.topics.iter().flat_map(|topic| {
             let name = topic.name.0.to_string();

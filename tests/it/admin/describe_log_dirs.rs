@@ -6,7 +6,7 @@ use std::path::Path;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
@@ -68,7 +68,7 @@ fn all_partitions_or_those_that_are_asked_for_with_the_bytes_of_their_records() 
     produce(&mut wire, &a, 1, &records);
     produce(&mut wire, &a, 1, &records);
     let written = 2 * records.len() as i64;
-    for version in versions(ApiKey::DescribeLogDirs) {
+    for version in versions(Api::DescribeLogDirs) {
         let everything = describe(&mut wire, version, None);
         let [log_dir] = &everything[..] else {
             panic!("{everything:?}");
@@ -112,7 +112,7 @@ fn an_offline_directory_has_its_error_and_the_others_go_on() {
     std::fs::write(&second, "no directory").unwrap();
     broker.start_again(&[&setting]);
     let mut wire = broker.connect();
-    for version in versions(ApiKey::DescribeLogDirs) {
+    for version in versions(Api::DescribeLogDirs) {
         let both = describe(&mut wire, version, None);
         assert_eq!((both[0].error_code, sizes(&both[0])), (0, in_first.clone()));
         let offline = &both[1];

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::messages::ProducerId;
-use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest};
-use ringlog_base::protocol::ApiKey;
+use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, ProducerId};
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode;
 
 use crate::broker::TestBroker;
@@ -34,7 +33,7 @@ fn this_node_coordinates_every_group_and_transaction() {
     let broker = TestBroker::start(&["node.id=3"]);
     let mut wire = broker.connect();
     let port = i32::from(broker.address().port());
-    for version in versions(ApiKey::FindCoordinator) {
+    for version in versions(Api::FindCoordinator) {
         for key_type in [GROUP, TRANSACTION] {
             if key_type != GROUP && version == 0 {
                 continue;
@@ -68,7 +67,7 @@ fn this_node_coordinates_every_group_and_transaction() {
 fn the_cluster_is_described_in_every_version() {
     let broker = TestBroker::start(&["node.id=3"]);
     let mut wire = broker.connect();
-    for version in versions(ApiKey::DescribeCluster) {
+    for version in versions(Api::DescribeCluster) {
         let response = wire.call(version, &DescribeClusterRequest::default());
         assert_eq!(response.error_code, 0);
         assert_eq!(response.cluster_id.as_str(), broker.cluster_id());
@@ -109,7 +108,7 @@ fn no_two_producers_get_the_same_id() {
     let mut seen = BTreeSet::new();
     for _ in 0..2 {
         let mut wires = [broker.connect(), broker.connect()];
-        for version in versions(ApiKey::InitProducerId) {
+        for version in versions(Api::InitProducerId) {
             for wire in &mut wires {
                 let request = init_producer_id(1);
                 let response = wire.call(version, &request);
@@ -129,7 +128,7 @@ fn a_transactional_id_keeps_its_producer_id_and_gets_a_new_epoch_in_every_versio
     let mut wire = broker.connect();
     let first = Transactor::init(&mut wire, "mine", Protocol::Old, 60_000);
     let request = |id| init_producer_id(60_000).with_transactional_id(Some(text(id).into()));
-    for (epoch, version) in (1..).zip(versions(ApiKey::InitProducerId)) {
+    for (epoch, version) in (1..).zip(versions(Api::InitProducerId)) {
         let response = wire.call(version, &request("mine"));
         let identity = (response.producer_id.0, response.producer_epoch);
         assert_eq!(identity, (first.producer_id, epoch), "version {version}");

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode;
 use uuid::Uuid;
 
@@ -63,7 +63,7 @@ fn every_version_describes_the_cluster_and_a_topic() {
     let broker = TestBroker::start(&["node.id=7"]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "described", 3, &[]);
-    for version in versions(ApiKey::Metadata) {
+    for version in versions(Api::Metadata) {
         let response = wire.call(version, &by_names(&["described"], version, false));
         let node = &response.brokers[0];
         let port = i32::from(broker.address().port());
@@ -102,7 +102,7 @@ fn an_empty_list_means_all_in_version_0_and_none_later() {
     let mut wire = broker.connect();
     create(&mut wire, "one", 1, &[]);
     create(&mut wire, "two", 1, &[]);
-    for version in versions(ApiKey::Metadata) {
+    for version in versions(Api::Metadata) {
         let none = wire.call(version, &by_names(&[], version, true));
         let expected: &[&str] = if version == 0 { &["one", "two"] } else { &[] };
         assert_eq!(names(&none), expected, "an empty list in version {version}");
@@ -121,7 +121,7 @@ fn an_empty_list_means_all_in_version_0_and_none_later() {
 fn a_topic_that_is_asked_for_is_created_if_client_and_broker_want_it() {
     let broker = TestBroker::start(&["num.partitions=3"]);
     let mut wire = broker.connect();
-    for version in versions(ApiKey::Metadata) {
+    for version in versions(Api::Metadata) {
         let wanted = format!("created-{version}");
         if version >= AUTO_CREATION_VERSION_MIN {
             let refused = ask(&mut wire, version, &wanted, false);
@@ -146,7 +146,7 @@ fn a_topic_that_is_asked_for_is_created_if_client_and_broker_want_it() {
 fn nothing_is_created_where_auto_creation_is_off() {
     let broker = TestBroker::start(&["auto.create.topics.enable=false"]);
     let mut wire = broker.connect();
-    for version in versions(ApiKey::Metadata) {
+    for version in versions(Api::Metadata) {
         let refused = ask(&mut wire, version, "wanted", true);
         assert_eq!(refused.error_code, code(ErrorCode::UnknownTopicOrPartition));
         assert!(refused.partitions.is_empty());
@@ -177,7 +177,7 @@ fn names_that_no_topic_can_have_are_invalid() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let too_long = "x".repeat(250);
-    for version in versions(ApiKey::Metadata) {
+    for version in versions(Api::Metadata) {
         for wanted in ["a/b", "..", ".", "gr\u{fc}n", "a b", "", too_long.as_str()] {
             let refused = ask(&mut wire, version, wanted, true);
             let invalid = code(ErrorCode::InvalidTopicException);

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest,
     IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode::{
     self, InvalidConfig, InvalidRequest, InvalidTopicException, UnknownTopicOrPartition,
     UnsupportedVersion,
@@ -155,7 +155,7 @@ fn a_topic_shows_all_of_its_keys_in_every_version() {
     // Only a restored topic has it.
     names.retain(|name| *name != "remote.storage.restored.from");
     names.sort_unstable();
-    for version in versions(ApiKey::DescribeConfigs) {
+    for version in versions(Api::DescribeConfigs) {
         let mut results = describe_all(&mut wire, version, vec![resource(TOPIC, "t", None)]);
         let result = results.remove(0);
         let message = result.error_message.as_deref();
@@ -261,7 +261,7 @@ fn resources_that_there_are_not_are_refused_beside_those_that_there_are() {
         (16, "", InvalidRequest, Some(NO_SUBSCRIPTION)),
         (32, "", InvalidRequest, Some("Group name must not be empty")),
     ];
-    for version in versions(ApiKey::DescribeConfigs) {
+    for version in versions(Api::DescribeConfigs) {
         let mut resources: Vec<_> = cases
             .iter()
             .map(|&(kind, name, ..)| resource(kind, name, None))
@@ -384,7 +384,7 @@ fn every_version_changes_settings() {
     let mut wire = broker.connect();
     create(&mut wire, "t", 1, &[]);
     let retention = |wire: &mut Wire| value(wire, (TOPIC, "t"), "retention.ms").0;
-    for (index, version) in versions(ApiKey::IncrementalAlterConfigs).enumerate() {
+    for (index, version) in versions(Api::IncrementalAlterConfigs).enumerate() {
         for (validate_only, new) in [(true, "77"), (false, "1000")] {
             let before = retention(&mut wire);
             let new = format!("{new}{index}");
@@ -405,7 +405,7 @@ fn every_version_changes_settings() {
             assert_eq!(retention(&mut wire), after);
         }
     }
-    for version in versions(ApiKey::AlterConfigs) {
+    for version in versions(Api::AlterConfigs) {
         for validate_only in [true, false] {
             set(&mut wire, (TOPIC, "t"), "retention.ms", "4711");
             let config = Config::default()

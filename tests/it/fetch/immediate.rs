@@ -1,7 +1,7 @@
 //! Fetch, where it is answered at once: versions, offsets, limits, errors.
 
 use ringlog_base::batch::Codec;
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode;
 
 use crate::broker::TestBroker;
@@ -30,7 +30,7 @@ fn every_version_reads_from_every_offset_and_keeps_batches_whole() {
         let records = compressed(&[&name, &name, &name], codec);
         produce(&mut wire, &topic, 0, &records);
     }
-    for version in versions(ApiKey::Fetch) {
+    for version in versions(Api::Fetch) {
         for offset in 0..15 {
             let options = FetchOptions::default();
             let data = fetch_in(&mut wire, version, &topic, (0, offset), options);
@@ -53,7 +53,7 @@ fn offsets_outside_the_log_are_out_of_range() {
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
     produce(&mut wire, &topic, 0, &batch(&["a", "b"]));
-    for version in versions(ApiKey::Fetch) {
+    for version in versions(Api::Fetch) {
         for offset in [3, i64::MAX, -1, i64::MIN] {
             // Answered at once, however long the client would wait.
             let options = FetchOptions {
@@ -78,7 +78,7 @@ fn unknown_topics_and_partitions_are_said_to_be_unknown() {
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 2, &[]);
     produce(&mut wire, &topic, 1, &batch(&["a"]));
-    for version in versions(ApiKey::Fetch) {
+    for version in versions(Api::Fetch) {
         let unknown = Topic::unknown();
         let options = FetchOptions::default();
         let data = fetch_in(&mut wire, version, &unknown, (0, 0), options);

@@ -4,7 +4,7 @@ use kafka_protocol::messages::OffsetForLeaderEpochRequest;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode;
 
 use crate::broker::TestBroker;
@@ -59,7 +59,7 @@ fn every_epoch_says_where_it_ended() {
     let last = current_epoch(&mut wire, &topic);
     produce(&mut wire, &topic, 0, &batch(&["d", "e"]));
     assert!(last > first + 1, "{first} to {last}");
-    for version in versions(ApiKey::OffsetForLeaderEpoch) {
+    for version in versions(Api::OffsetForLeaderEpoch) {
         for current in [-1, last] {
             let mut ask = |epoch| ask(&mut wire, version, "t", current, epoch);
             assert_eq!(ask(first), (0, first, 3));

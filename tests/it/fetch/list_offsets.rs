@@ -3,7 +3,7 @@
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ringlog_base::batch::Codec;
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode;
 
 use crate::broker::TestBroker;
@@ -48,7 +48,7 @@ fn special_values_in_every_version() {
         (-7, 100, (-1, -1)),
         (i64::MIN, 100, (-1, -1)),
     ];
-    for version in versions(ApiKey::ListOffsets) {
+    for version in versions(Api::ListOffsets) {
         for (timestamp, since, expected) in known {
             let listed = list_offset_in(&mut wire, version, &topic, 0, timestamp);
             let what = format!("{timestamp} in version {version}");
@@ -172,7 +172,7 @@ fn a_partition_that_is_named_twice_is_refused_once() {
         .with_replica_id(CONSUMER)
         .with_topics(vec![topic]);
     let refused = code(ErrorCode::InvalidRequest);
-    for version in versions(ApiKey::ListOffsets) {
+    for version in versions(Api::ListOffsets) {
         let response = wire.call(version, &request);
         let answers = response.topics[0].partitions.iter();
         let answers: Vec<_> = answers.map(|a| (a.error_code, a.offset)).collect();
@@ -221,7 +221,7 @@ fn each_partition_has_its_own_answer_or_error() {
             produce(&mut wire, &topic, partition, &batch(&["x"]));
         }
     }
-    for version in versions(ApiKey::ListOffsets) {
+    for version in versions(Api::ListOffsets) {
         let asked = [
             (0, LATEST),
             (1, -99),

@@ -3,14 +3,16 @@
 use crate::broker::TestBroker;
 use crate::config::apis::{set, value};
 use crate::groups::coordinator::{committed, group};
-use crate::latest::streams_group_describe_response::DescribedGroup;
-use crate::latest::streams_group_heartbeat_request::{KeyValue, Subtopology, TopicInfo, Topology};
-use crate::latest::{
-    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
-};
 use crate::program::run_against;
 use crate::topics::{create, text, topic_name};
 use crate::wire::Wire;
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
+use kafka_protocol::messages::streams_group_heartbeat_request::{
+    KeyValue, Subtopology, TopicInfo, Topology,
+};
+use kafka_protocol::messages::{
+    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
 
 const SETTINGS: &[&str] = &[
     "offsets.topic.num.partitions=1",

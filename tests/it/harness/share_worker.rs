@@ -8,15 +8,15 @@ use ringlog_base::metrics::{SharePartitionMetrics, ShareScrape};
 use crate::broker::TestBroker;
 use crate::cluster_harness::wait_for;
 use crate::config::apis::set;
-use crate::latest::share_fetch_response::PartitionData;
-use crate::latest::{
-    ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
-    share_acknowledge_request as acknowledge, share_fetch_request as fetch,
-};
 use crate::monitoring::metrics::get;
 use crate::records::{batch, fetched};
 use crate::topics::{Topic, create, produce, text, topic_name};
 use crate::wire::Wire;
+use kafka_protocol::messages::share_fetch_response::PartitionData;
+use kafka_protocol::messages::{
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
+    share_acknowledge_request as acknowledge, share_fetch_request as fetch,
+};
 
 pub(crate) const GROUP: &str = "g";
 pub(crate) const GROUP_RESOURCE: (i8, &str) = (32, GROUP);

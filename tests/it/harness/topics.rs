@@ -72,9 +72,9 @@ pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-/// Every version of an API that the broker advertises and decodes.
-pub(crate) fn versions(api: impl Into<Api>) -> impl Iterator<Item = i16> {
-    api.into().row().decoded.iter()
+/// Every version of an API that the broker serves.
+pub(crate) fn versions(api: Api) -> impl Iterator<Item = i16> {
+    api.row().served.iter()
 }
 
 /// A topic of a CreateTopics request.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
 use ringlog_base::protocol::{
-    FRAME_PREFIX_SIZE, decode_response, encode_request_frame, response_correlation_id,
+    FRAME_PREFIX_SIZE, decode_response, encode_request, response_correlation_id,
     response_frame_size,
 };
 use rustls::ClientConnection;
@@ -95,7 +95,7 @@ impl Wire {
     pub(crate) fn frame<R: Request>(&mut self, version: i16, request: &R) -> (Bytes, Sent<R>) {
         let correlation_id = self.next_correlation_id;
         self.next_correlation_id += 1;
-        let frame = encode_request_frame(version, correlation_id, Some(CLIENT_ID), request)
+        let frame = encode_request(version, correlation_id, Some(CLIENT_ID), request)
             .expect("the test asks for what the version can say");
         let sent = Sent {
             correlation_id,

@@ -13,7 +13,7 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use nix::libc;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use ringlog_base::protocol::encode_request_frame;
+use ringlog_base::protocol::encode_request;
 use serde_json::Value;
 
 use crate::broker::TestBroker;
@@ -149,7 +149,7 @@ fn without_a_terminal_top_prints_one_snapshot_with_escaped_client_ids() {
     let broker = TestBroker::start(&[]);
     let (mut wire, address) = (broker.connect(), listener(&broker));
     let request = ApiVersionsRequest::default();
-    let frame = encode_request_frame(0, 1, Some("a\x1b[2J\nb"), &request).unwrap();
+    let frame = encode_request(0, 1, Some("a\x1b[2J\nb"), &request).unwrap();
     let mut load = || {
         wire.write(&frame);
         wire.read();

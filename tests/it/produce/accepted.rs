@@ -1,7 +1,7 @@
 //! Produce, where it succeeds: every version, codec, acks, and who sets the time.
 
 use ringlog_base::batch::{BatchOptions, Codec};
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode;
 
 use crate::broker::TestBroker;
@@ -19,7 +19,7 @@ fn every_version_and_acks_stores_what_was_sent() {
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
     let mut sent = Vec::new();
-    for version in versions(ApiKey::Produce) {
+    for version in versions(Api::Produce) {
         for acks in [1, ACKS_ALL] {
             let both = [format!("{version} {acks} a"), format!("{version} {acks} b")];
             let answer = produce_in(&mut wire, version, acks, &topic, 0, &batch(&both));
@@ -59,14 +59,14 @@ fn acks_0_stores_and_answers_nothing() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
-    for version in versions(ApiKey::Produce) {
+    for version in versions(Api::Produce) {
         throw(&mut wire, version, &topic, &batch(&["thrown"]));
         // The next answer in this connection is the next request's.
         let asked = produce_in(&mut wire, version, ACKS_ALL, &topic, 0, &batch(&["asked"]));
         assert_eq!(asked.error_code, 0);
     }
     let stored = values(&mut wire, &topic, 0);
-    let versions = versions(ApiKey::Produce).count();
+    let versions = versions(Api::Produce).count();
     assert_eq!(stored, ["thrown", "asked"].repeat(versions));
 }
 
@@ -76,7 +76,7 @@ fn an_error_with_acks_0_closes_the_connection() {
     let mut other = broker.connect();
     let topic = create(&mut other, "t", 1, &[]);
     let broken = changed(&batch(&["x"]), |batch| batch[16] = 1);
-    for version in versions(ApiKey::Produce) {
+    for version in versions(Api::Produce) {
         let cases = [
             (Topic::unknown(), batch(&["x"])),
             (topic.clone(), broken.clone()),
@@ -172,7 +172,7 @@ fn a_request_for_several_partitions_is_answered_for_each() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 6, &[]);
-    for version in versions(ApiKey::Produce) {
+    for version in versions(Api::Produce) {
         let mut request = produce_request(version, ACKS_ALL, &topic, 0, None);
         request.topic_data[0].partition_data = (0..8)
             .map(|partition| {
@@ -202,7 +202,7 @@ fn a_request_for_several_partitions_is_answered_for_each() {
         assert_eq!(answers, expected, "version {version}");
     }
     let all = |partition| {
-        let all = versions(ApiKey::Produce).map(move |version| format!("{version} {partition}"));
+        let all = versions(Api::Produce).map(move |version| format!("{version} {partition}"));
         all.collect::<Vec<_>>()
     };
     for partition in [0, 1, 2, 3, 5] {

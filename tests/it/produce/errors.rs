@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ringlog_base::batch::{BatchBuilder, BatchOptions, Codec, NO_TIMESTAMP, Producer};
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 use ringlog_base::types::ErrorCode::{
     self, CorruptMessage, InvalidRecord, InvalidRequiredAcks, InvalidTimestamp, MessageTooLarge,
     TransactionalIdAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition,
@@ -165,7 +165,7 @@ fn a_bad_batch_is_refused_in_every_version_and_not_stored() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[("max.message.bytes", "2000")]);
-    for version in versions(ApiKey::Produce) {
+    for version in versions(Api::Produce) {
         for ((what, records), expected) in bad_batches(version) {
             for acks in [1, ACKS_ALL] {
                 let answer = produce_in(&mut wire, version, acks, &topic, 0, &records);
@@ -190,7 +190,7 @@ fn null_records_are_answered() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
-    for version in versions(ApiKey::Produce) {
+    for version in versions(Api::Produce) {
         let request = produce_request(version, ACKS_ALL, &topic, 0, None);
         let response = wire.call(version, &request);
         let answer = &response.responses[0].partition_responses[0];
@@ -203,7 +203,7 @@ fn a_compacted_topic_needs_keys() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[("cleanup.policy", "compact")]);
-    for (version, codec) in versions(ApiKey::Produce).zip(Codec::ALL.into_iter().cycle()) {
+    for (version, codec) in versions(Api::Produce).zip(Codec::ALL.into_iter().cycle()) {
         let codec = match codec {
             Codec::Zstd if version < ZSTD_VERSION_MIN => Codec::None,
             codec => codec,
@@ -228,7 +228,7 @@ fn unknown_topics_partitions_and_acks_are_refused() {
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 2, &[]);
     let records = batch(&["x"]);
-    for version in versions(ApiKey::Produce) {
+    for version in versions(Api::Produce) {
         let by_id = version >= 13;
         let missing = if by_id {
             UnknownTopicId

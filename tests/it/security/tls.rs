@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::protocol::Request;
-use ringlog_base::protocol::{decode_response, encode_request_frame};
+use ringlog_base::protocol::{decode_response, encode_request};
 use ringlog_settings::security::tls::generate::{Authority, Issued, Subject, Validity};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -110,7 +110,7 @@ impl Secured {
 }
 
 fn call<R: Request>(tls: &mut Tls, version: i16, request: &R) -> Result<R::Response> {
-    tls.write_all(&encode_request_frame(version, 1, None, request).unwrap())?;
+    tls.write_all(&encode_request(version, 1, None, request).unwrap())?;
     let mut size = [0; 4];
     tls.read_exact(&mut size)?;
     let mut frame = vec![0; u32::from_be_bytes(size) as usize];

@@ -11,10 +11,6 @@ use crate::broker::TestBroker;
 use crate::cluster::replication::{NO_TIMEOUTS, with_own_controller};
 use crate::cluster_harness::{Roles, TestCluster, wait_for};
 use crate::config::apis::{TOPIC, set};
-use crate::latest::describe_share_group_offsets_request::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-    DescribeShareGroupOffsetsRequestTopic,
-};
 use crate::records::{batch, compressed, now};
 use crate::share::failover::create_queue;
 use crate::share_worker::{
@@ -27,6 +23,10 @@ use crate::topics::{
     text, topic_name, values,
 };
 use crate::wire::Wire;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+    DescribeShareGroupOffsetsRequestTopic,
+};
 
 const NAME: &str = "errors.deadletterqueue.topic.name";
 const COPY: &str = "errors.deadletterqueue.copy.record.enable";

@@ -9,7 +9,6 @@ use ringlog_base::metrics::{Counter, Gauge};
 use crate::broker::TestBroker;
 use crate::config::apis::set;
 use crate::eventually;
-use crate::latest::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use crate::monitoring::metrics::page;
 use crate::records::batch;
 use crate::share_worker::{
@@ -17,6 +16,7 @@ use crate::share_worker::{
     initialize, only_partition, scrape, start, values,
 };
 use crate::topics::{LONG_WAIT_MS, Topic, create, produce, text};
+use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
 const NOT_HELD: i16 = ResponseError::InvalidRecordState.code();
 const INVALID: i16 = ResponseError::InvalidRequest.code();

@@ -7,8 +7,6 @@ use ringlog_broker::server::Resource;
 
 use crate::config::apis::set;
 use crate::eventually;
-use crate::latest::ShareFetchRequest;
-use crate::latest::share_fetch_request::FetchPartition;
 use crate::records::batch;
 use crate::security::acls;
 use crate::share_worker::{
@@ -16,6 +14,8 @@ use crate::share_worker::{
     only_partition, start,
 };
 use crate::topics::{LONG_WAIT_MS, create, produce, topic_name};
+use kafka_protocol::messages::ShareFetchRequest;
+use kafka_protocol::messages::share_fetch_request::FetchPartition;
 
 /// Returns a fetch that names no partition, because a named one is always visited.
 fn incremental(worker: &mut Worker, max_wait_ms: i32) -> ShareFetchRequest {

@@ -6,11 +6,11 @@ use crate::broker::{TestBroker, directory};
 use crate::cluster::admin::reassign;
 use crate::cluster_harness::{Roles, TestCluster};
 use crate::config::apis::{BROKER, DELETE, NODE, SET, alter, set};
-use crate::latest::DescribeLogDirsRequest;
 use crate::program::ringlog;
 use crate::storage::log_dir_moves::request_move;
 use crate::topics::{create, new_topic};
 use crate::wire::Wire;
+use kafka_protocol::messages::DescribeLogDirsRequest;
 
 const KEY: &str = "cordoned.log.dirs";
 const INVALID_REPLICATION_FACTOR: i16 = 38;

@@ -4,7 +4,7 @@ use std::fs;
 
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::{ApiKey, RemoteLog};
+use ringlog_base::protocol::{Api, RemoteLog};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -125,7 +125,7 @@ fn cells(line: &str) -> Vec<&str> {
 fn only_tiered_partitions_have_a_tagged_field_in_describe_log_dirs() {
     let tiered = Tiered::start();
     let request = DescribeLogDirsRequest::default().with_topics(None);
-    for version in versions(ApiKey::DescribeLogDirs) {
+    for version in versions(Api::DescribeLogDirs) {
         let response = tiered.broker.connect().call(version, &request);
         let tags = |name: &str| {
             let mut topics = response.results[0].topics.iter();

@@ -12,7 +12,7 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use ringlog_base::batch::{BatchBuilder, BatchOptions};
 use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ringlog_base::protocol::messages::{ProduceRequest, ProduceResponse};
-use ringlog_base::protocol::{StrBytes, encode_request_frame};
+use ringlog_base::protocol::{StrBytes, encode_request};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_client::client::BrokerAddress;
 
@@ -123,7 +123,7 @@ fn encode(correlation_id: i32, topic: &str, partitions: &[i32], batch: &Batch) -
         .with_timeout_ms(REPLICATION_TIMEOUT_MS)
         .with_topic_data(vec![topic]);
     let client_id = Some("ringlog-bench");
-    Ok(encode_request_frame(
+    Ok(encode_request(
         VERSION,
         correlation_id,
         client_id,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use ringlog_base::metrics::{Counter, Snapshot};
-use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::Api;
 
 use super::report::{REQUESTS, Totals};
 
@@ -40,7 +40,7 @@ fn totals(requests: u64, value_of: impl Fn(&str) -> Option<u64>) -> Totals {
 }
 
 pub(super) fn of_snapshot(snapshot: &Snapshot) -> Totals {
-    let produce = snapshot.apis.get(&ApiKey::Produce.code());
+    let produce = snapshot.apis.get(&Api::Produce.code());
     totals(produce.map_or(0, |it| it.request_time.count()), |name| {
         let counter = Counter::ALL.iter().find(|it| it.metric().name == name);
         counter.map(|it| snapshot.counter(*it))

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Generates the layout tables in this directory, and the message types in ../latest.
+"""Generates the layout tables in this directory.
 
 Kafka's definitions are read from the kafka-clients jar that tests/compat/install downloads.
 """
@@ -10,7 +10,6 @@ import sys
 import zipfile
 from pathlib import Path
 
-import message_types
 from definitions import KINDS, NOTICE, Definition, load, snake_case, structs, version_range
 
 # One line for each API. Its versions and ordering are in src/base/protocol/api.rs.
@@ -96,28 +95,6 @@ APIS = [
     "WriteTxnMarkers",
 ]
 
-# The APIs with a version that the kafka-protocol crate lacks. They get types in ../latest.
-LATEST = [
-    "AddRaftVoter",
-    "ApiVersions",
-    "DeleteGroups",
-    "DescribeLogDirs",
-    "DescribeShareGroupOffsets",
-    "ListOffsets",
-    "OffsetCommit",
-    "OffsetFetch",
-    "ReadShareGroupStateSummary",
-    "ShareAcknowledge",
-    "ShareFetch",
-    "StreamsGroupDescribe",
-    "StreamsGroupHeartbeat",
-    "StreamsGroupTopologyDescriptionUpdate",
-    "TxnOffsetCommit",
-    "UnregisterController",
-    "WriteShareGroupState",
-    "WriteTxnMarkers",
-]
-
 # Nested structs that are exported, because they are encoded on their own.
 EXPORTED_STRUCTS = {"DescribeConfigsResult"}
 
@@ -177,10 +154,10 @@ def api_module(jar: zipfile.ZipFile, api: str) -> tuple[str, list[str]]:
     sides = {side: structs(load(jar, api + side.title())) for side in ("request", "response")}
     oldest, _ = version_range(load(jar, f"{api}Request")["validVersions"])
     in_both = sides["request"].keys() & sides["response"].keys()
-    types = "crate::protocol::latest" if api in LATEST else "kafka_protocol::messages"
     source = (
         f"//! The layouts of {api}.\n//!\n{NOTICE}\n"
-        f"use {types}::{{{module}_request as request, {module}_response as response}};\n\n"
+        "use kafka_protocol::messages::"
+        f"{{{module}_request as request, {module}_response as response}};\n\n"
         "use super::dsl::{Kind, Struct, field};\n"
     )
     exported = []
@@ -205,36 +182,16 @@ def api_module(jar: zipfile.ZipFile, api: str) -> tuple[str, list[str]]:
 def request_types(jar: zipfile.ZipFile) -> str:
     keys = sorted((load(jar, f"{api}Request")["apiKey"], api) for api in APIS)
     arms = "".join(
-        f"            {key} => $function::<<Key<{key}> as Latest>::Request>$arguments,\n"
-        if api in LATEST
-        else f"            {key} => $function::<messages::{api}Request>$arguments,\n"
-        for key, api in keys
-    )
-    latest = "".join(
-        f"impl Latest for Key<{key}> {{ type Request = latest::{api}Request; }}\n\n"
-        for key, api in keys
-        if api in LATEST
+        f"            {key} => $function::<messages::{api}Request>$arguments,\n" for key, api in keys
     )
     return f"""\
 //! The request type of each API, for tests that cover all of them.
 //!
 {NOTICE}
-use crate::protocol::latest;
-
-#[doc(hidden)]
-pub struct Key<const KEY: i16>;
-
-/// Lets the macro reach private types. Their fields are not part of the public API.
-#[doc(hidden)]
-pub trait Latest {{ type Request; }}
-
-{latest}
 /// Calls `$function::<R>` with the request type of an `Api`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! for_request_type {{
     ($api:expr, $function:ident $arguments:tt) => {{{{
-        use $crate::protocol::layout::{{Key, Latest}};
         use $crate::protocol::messages;
         match $api.code() {{
 {arms}            key => unreachable!("API key {{key}} is missing from generate.py"),
@@ -249,7 +206,6 @@ def generate(jar: zipfile.ZipFile) -> dict[str, str]:
     files = {"request_types.rs": request_types(jar)}
     modules = "mod dsl;\nmod request_types;\n"
     exports = "pub use dsl::{Field, Kind, Struct, Versions};\n"
-    exports += "pub use request_types::{Key, Latest};\n"
     for api in APIS:
         module = snake_case(api)
         files[f"{module}.rs"], exported = api_module(jar, api)
@@ -271,16 +227,8 @@ def main() -> None:
     if not JAR.exists():
         sys.exit(f"{JAR} is missing; run tests/compat/install")
     with zipfile.ZipFile(JAR) as jar:
-        directories = {
-            HERE: generate(jar),
-            HERE.parent / "latest": message_types.generate(jar, LATEST),
-        }
-    wanted = {
-        directory / name: rustfmt(source)
-        for directory, files in directories.items()
-        for name, source in files.items()
-    }
-    found = {path: path.read_text() for each in directories for path in each.glob("*.rs")}
+        wanted = {HERE / name: rustfmt(source) for name, source in generate(jar).items()}
+    found = {path: path.read_text() for path in HERE.glob("*.rs")}
     found = {path: text for path, text in found.items() if NOTICE in text}
     stale = sorted(path for path in wanted | found if wanted.get(path) != found.get(path))
     if check and stale:

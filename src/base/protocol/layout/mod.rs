@@ -191,7 +191,6 @@ pub use read_share_group_state_summary::{
 };
 pub use remove_raft_voter::{REMOVE_RAFT_VOTER_REQUEST, REMOVE_RAFT_VOTER_RESPONSE};
 pub use renew_delegation_token::{RENEW_DELEGATION_TOKEN_REQUEST, RENEW_DELEGATION_TOKEN_RESPONSE};
-pub use request_types::{Key, Latest};
 pub use sasl_authenticate::{SASL_AUTHENTICATE_REQUEST, SASL_AUTHENTICATE_RESPONSE};
 pub use sasl_handshake::{SASL_HANDSHAKE_REQUEST, SASL_HANDSHAKE_RESPONSE};
 pub use share_acknowledge::{SHARE_ACKNOWLEDGE_REQUEST, SHARE_ACKNOWLEDGE_RESPONSE};

@@ -9,6 +9,7 @@ use crate::protocol::{
     APIS, Api, ApiSpec, StrBytes, api_versions_response, decode_response, is_client_software_valid,
     unknown_version_reply,
 };
+use crate::types::Release;
 
 fn agrees_with_type<R: Request>(row: &ApiSpec) {
     assert_eq!(R::KEY, row.key.code());
@@ -30,10 +31,7 @@ fn the_table_is_in_order_and_agrees_with_the_crate() {
     for row in APIS {
         assert_eq!(Api::from_code(row.key.code()), Some(row.key));
         crate::for_request_type!(row.key, agrees_with_type(row));
-        let Ok(theirs) = CrateApiKey::try_from(row.key.code()) else {
-            assert!([88, 89, 93, 94].contains(&row.key.code()), "{}", row.name);
-            continue;
-        };
+        let theirs = CrateApiKey::try_from(row.key.code()).expect(row.name);
         assert_eq!(format!("{theirs:?}").trim_end_matches("Key"), row.name);
         for version in row.served.iter() {
             let (name, at) = (row.name, version);
@@ -86,7 +84,7 @@ fn every_element_takes_a_byte_and_none_nests_deep() {
 #[test]
 fn features_with_minimum_zero_are_kept_from_v3() {
     let names = |version| {
-        let response = api_versions_response(version, 5);
+        let response = api_versions_response(version, 5, Release::CURRENT);
         let supported = response
             .supported_features
             .iter()
@@ -115,12 +113,15 @@ fn features_with_minimum_zero_are_kept_from_v3() {
         (vec!["metadata.version".to_string()], all.clone())
     );
     assert_eq!(names(4), (all.clone(), all));
-    assert_eq!(api_versions_response(3, 5).finalized_features_epoch, 5);
+    assert_eq!(
+        api_versions_response(3, 5, Release::CURRENT).finalized_features_epoch,
+        5
+    );
 }
 
 #[test]
 fn produce_is_advertised_from_zero() {
-    let response = api_versions_response(0, 0);
+    let response = api_versions_response(0, 0, Release::CURRENT);
     let keys: Vec<_> = response
         .api_keys
         .iter()

@@ -9,14 +9,13 @@ use kafka_protocol::messages::{
 
 use super::unhex;
 use crate::protocol::{
-    ApiKey, Fault, FrameError, Incoming, RequestHeader, StrBytes, decode_request, decode_response,
-    encode_request, encode_response, parse_request, request_frame_size, response_correlation_id,
-    response_frame_size,
+    Api, Fault, FrameError, Parsed, RequestHeader, StrBytes, decode_response, encode_request,
+    request_frame_size, response_correlation_id, response_frame_size,
 };
 
 fn parsed(frame: &Bytes) -> (RequestHeader, Bytes) {
-    match parse_request(frame.clone()) {
-        Ok(Incoming::Request { header, body }) => (header, body),
+    match RequestHeader::parse(frame.clone()) {
+        Ok(Parsed::Request { header, body }) => (header, body),
         other => panic!("{other:?}"),
     }
 }
@@ -46,15 +45,15 @@ fn left_over_bytes_of_confluent_kafka() {
     // In confluent-kafka 2.16, list_topics() sends three extra bytes after the body.
     let frame = unhex("0003000d00000003000772646b61666b610000000000010000");
     let (header, body) = parsed(&frame);
-    assert_eq!(header.api_key, ApiKey::Metadata);
+    assert_eq!(header.api_key, Api::Metadata);
     assert_eq!((header.api_version, header.correlation_id), (13, 3));
     assert_eq!(header.client_id.as_deref(), Some("rdkafka"));
-    let request: MetadataRequest = decode_request(&header, body).expect("left-overs are ignored");
+    let request: MetadataRequest = header.decode_request(body).expect("left-overs are ignored");
     assert_eq!(request.topics, None);
 }
 
 #[test]
-fn what_closes_a_connection() {
+fn an_unknown_api_or_version_is_reported() {
     let header = |key: i16, version: i16| {
         let bytes = [
             &key.to_be_bytes()[..],
@@ -65,17 +64,18 @@ fn what_closes_a_connection() {
         Bytes::from(bytes.concat())
     };
     for (key, version) in [(99, 0), (-1, 0), (4, 0)] {
-        let error = parse_request(header(key, version)).expect_err("unknown key");
+        let error = RequestHeader::parse(header(key, version)).expect_err("unknown key");
         assert_eq!(error, FrameError::UnknownApi { key, version });
     }
-    for (key, version) in [(0, 2), (0, 14), (0, -1), (3, 14), (1, 3)] {
-        let error = parse_request(header(key, version)).expect_err("unknown version");
-        let key = ApiKey::from_code(key).expect("known");
-        assert_eq!(error, FrameError::UnsupportedVersion { key, version });
-    }
-    for version in [6, -1, i16::MAX] {
-        let incoming = parse_request(header(18, version)).expect("answered");
-        assert_eq!(incoming, Incoming::UnknownApiVersions { correlation_id: 9 });
+    let produce = [(0, 2), (0, 14), (0, -1)];
+    let others = [(3, 14), (1, 3), (18, 6), (18, -1), (18, i16::MAX)];
+    for (key, version) in produce.into_iter().chain(others) {
+        let unsupported = Parsed::UnsupportedVersion {
+            api: Api::from_code(key).expect("known"),
+            version,
+            correlation_id: 9,
+        };
+        assert_eq!(RequestHeader::parse(header(key, version)), Ok(unsupported));
     }
 }
 
@@ -90,12 +90,12 @@ fn header_cut_anywhere_is_an_error() {
         "the tagged field of the header belongs to the header"
     );
     for end in 0..frame.len() {
-        let error = parse_request(frame.slice(..end)).expect_err("cut");
+        let error = RequestHeader::parse(frame.slice(..end)).expect_err("cut");
         assert!(matches!(error, FrameError::Header(_)), "{error}");
     }
     let bad_length = unhex("0003000900000001fffe00");
     assert!(matches!(
-        parse_request(bad_length),
+        RequestHeader::parse(bad_length),
         Err(FrameError::Header(error)) if error.fault == Fault::NegativeLength(-2)
     ));
     let bad_text = unhex("00030009000000010001ff00");
@@ -115,13 +115,10 @@ fn requests_and_responses_pass_from_client_to_broker_and_back() {
         let (header, body) = parsed(&frame.slice(4..));
         assert_eq!((header.api_version, header.correlation_id), (version, 42));
         assert_eq!(header.client_id.as_deref(), Some("me"));
-        assert_eq!(
-            decode_request::<MetadataRequest>(&header, body),
-            Ok(request)
-        );
+        assert_eq!(header.decode_request::<MetadataRequest>(body), Ok(request));
 
         let response = MetadataResponse::default();
-        let frame = encode_response(&header, &response).expect("encodes");
+        let frame = header.encode_response(&response).expect("encodes");
         let size = response_frame_size(frame[..4].try_into().expect("prefix"), 1 << 20);
         assert_eq!(size, Ok(frame.len() - 4));
         let frame = frame.slice(4..);
@@ -137,13 +134,13 @@ fn requests_and_responses_pass_from_client_to_broker_and_back() {
 fn the_header_of_an_api_versions_response_has_no_tags() {
     for version in 0..=4 {
         let header = RequestHeader {
-            api_key: ApiKey::ApiVersions,
+            api_key: Api::ApiVersions,
             api_version: version,
             correlation_id: 1,
             client_id: None,
         };
         let response = ApiVersionsResponse::default().with_error_code(0x0102);
-        let frame = encode_response(&header, &response).expect("encodes");
+        let frame = header.encode_response(&response).expect("encodes");
         assert_eq!(&frame[4..10], &[0, 0, 0, 1, 1, 2], "v{version}");
         let back = decode_response::<ApiVersionsRequest>(version, frame.slice(4..));
         assert_eq!(back, Ok(response));
@@ -163,7 +160,7 @@ fn records_of_a_produce_request_are_slices_of_the_frame() {
             .expect("encodes")
             .slice(4..);
         let (header, body) = parsed(&frame);
-        let decoded: ProduceRequest = decode_request(&header, body).expect("decodes");
+        let decoded: ProduceRequest = header.decode_request(body).expect("decodes");
         let found = decoded.topic_data[0].partition_data[0]
             .records
             .as_ref()
@@ -184,7 +181,7 @@ fn a_message_that_a_version_cannot_say_is_an_error() {
     // A length of 16 bits; the same in compact form, where the crate does not mind; no null in v0.
     for (version, request) in [(8, &long), (9, &long), (0, &null)] {
         let error = encode_request(version, 1, None, request).expect_err("cannot be said");
-        assert_eq!((error.key, error.version), (ApiKey::Metadata, version));
+        assert_eq!((error.key, error.version), (Api::Metadata, version));
         let start = format!("cannot encode Metadata version {version}: ");
         assert!(error.to_string().starts_with(&start), "{error}");
     }
@@ -195,15 +192,15 @@ fn a_tag_that_the_crate_reads_and_does_not_write() {
     // Above 2^31 a tag is a negative number to the crate: it is counted, and left out.
     let body = unhex("00010001feffffff0f03aabbcc");
     let header = RequestHeader {
-        api_key: ApiKey::DescribeCluster,
+        api_key: Api::DescribeCluster,
         api_version: 2,
         correlation_id: 1,
         client_id: None,
     };
-    let request: DescribeClusterRequest = decode_request(&header, body).expect("as Kafka takes it");
+    let request: DescribeClusterRequest = header.decode_request(body).expect("as Kafka takes it");
     assert_eq!(request.unknown_tagged_fields[&-2][..], [0xaa, 0xbb, 0xcc]);
     let error = encode_request(2, 1, None, &request).expect_err("a frame that nobody could read");
-    assert_eq!((error.key, error.version), (ApiKey::DescribeCluster, 2));
+    assert_eq!((error.key, error.version), (Api::DescribeCluster, 2));
 }
 
 fn long_text() -> String {

@@ -1,7 +1,6 @@
 //! The gathering encoders against the crate's, over all versions and arbitrary contents.
 
 use bytes::Bytes;
-use kafka_protocol::messages::DescribeConfigsResponse;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
 };
@@ -10,15 +9,15 @@ use kafka_protocol::messages::fetch_response::{
     PartitionData, SnapshotId,
 };
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FetchResponse, ProduceRequest};
+use kafka_protocol::messages::{DescribeConfigsResponse, FetchResponse, ProduceRequest};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
 use crate::protocol::{
-    ApiKey, FetchResponseParts, FetchTopicParts, FetchedPartition, FramePiece, ProduceRequestParts,
-    ProduceTopicParts, ProducedPartition, RequestHeader, StrBytes, describe_configs_response,
-    encode_described_configs, encode_request, encode_response, to_uuid,
+    Api, FetchResponseBody, FramePiece, PartitionTags, ProduceRequestParts, ProduceTopicParts,
+    ProducedPartition, RequestHeader, ResponsePartition, ResponseTopic, StrBytes,
+    encode_described_configs, encode_request, to_uuid,
 };
 use crate::types::{KafkaErrorCode, TopicId};
 
@@ -44,35 +43,35 @@ fn aborted() -> impl Strategy<Value = Option<Vec<AbortedTransaction>>> {
     option::of(vec(one, 0..3))
 }
 
-fn fetched_partition() -> impl Strategy<Value = FetchedPartition> {
+fn fetched_partition() -> impl Strategy<Value = ResponsePartition> {
     let numbers = any::<(i32, i16, i64, i64, i64, i32)>();
     let tags = any::<(Option<(i32, i64)>, Option<(i32, i32)>, Option<(i64, i32)>)>();
     (numbers, aborted(), tags, pieces()).prop_map(|(numbers, aborted, tags, records)| {
-        let (index, error, high_watermark, stable, start, replica) = numbers;
-        let mut data = PartitionData::default()
-            .with_partition_index(index)
-            .with_error_code(error)
-            .with_high_watermark(high_watermark)
-            .with_last_stable_offset(stable)
-            .with_log_start_offset(start)
-            .with_aborted_transactions(aborted)
-            .with_preferred_read_replica(replica.into());
+        let (index, error_code, high_watermark, stable, start, replica) = numbers;
+        let mut all = PartitionTags::default();
         if let Some((epoch, end_offset)) = tags.0 {
             let diverging = EpochEndOffset::default().with_epoch(epoch);
-            data = data.with_diverging_epoch(diverging.with_end_offset(end_offset));
+            all.diverging_epoch = diverging.with_end_offset(end_offset);
         }
         if let Some((id, epoch)) = tags.1 {
             let leader = LeaderIdAndEpoch::default().with_leader_id(id.into());
-            data = data.with_current_leader(leader.with_leader_epoch(epoch));
+            all.current_leader = leader.with_leader_epoch(epoch);
         }
         if let Some((end_offset, epoch)) = tags.2 {
             let snapshot = SnapshotId::default().with_end_offset(end_offset);
-            data = data.with_snapshot_id(snapshot.with_epoch(epoch));
+            all.snapshot_id = snapshot.with_epoch(epoch);
         }
-        FetchedPartition {
-            data,
+        ResponsePartition {
+            index,
+            error_code,
+            high_watermark,
+            last_stable_offset: stable,
+            log_start_offset: start,
+            aborted,
+            preferred_read_replica: replica,
             records,
             gap_size: 0,
+            tags: (all != PartitionTags::default()).then(|| Box::new(all)),
         }
     })
 }
@@ -87,9 +86,9 @@ fn node_endpoint() -> impl Strategy<Value = NodeEndpoint> {
     })
 }
 
-fn fetch_response() -> impl Strategy<Value = FetchResponseParts> {
+fn fetch_response() -> impl Strategy<Value = FetchResponseBody> {
     let topic = (name(), topic_id(), vec(fetched_partition(), 0..4));
-    let topic = topic.prop_map(|(topic, topic_id, partitions)| FetchTopicParts {
+    let topic = topic.prop_map(|(topic, topic_id, partitions)| ResponseTopic {
         topic,
         topic_id,
         partitions,
@@ -100,9 +99,9 @@ fn fetch_response() -> impl Strategy<Value = FetchResponseParts> {
         vec(node_endpoint(), 0..3),
     )
         .prop_map(|((throttle_time_ms, session_id), topics, node_endpoints)| {
-            FetchResponseParts {
+            FetchResponseBody {
                 throttle_time_ms,
-                error: KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND.into(),
+                error: KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND,
                 session_id,
                 topics,
                 node_endpoints,
@@ -112,16 +111,25 @@ fn fetch_response() -> impl Strategy<Value = FetchResponseParts> {
 
 /// Returns the equivalent input for the crate. Its encoder rejects fields that a version lacks,
 /// while Ringlog's omits them, so they are omitted here.
-fn crates_fetch_response(parts: &FetchResponseParts, version: i16) -> FetchResponse {
-    let partition = |partition: &FetchedPartition| {
-        let data = partition
-            .data
-            .clone()
-            .with_records(Some(partition.records.concat().into()));
-        match version {
-            11.. => data,
-            _ => data.with_preferred_read_replica((-1).into()),
-        }
+fn crates_fetch_response(parts: &FetchResponseBody, version: i16) -> FetchResponse {
+    let partition = |partition: &ResponsePartition| {
+        let tags = partition.tags.clone().unwrap_or_default();
+        let replica = match version {
+            11.. => partition.preferred_read_replica,
+            _ => -1,
+        };
+        PartitionData::default()
+            .with_partition_index(partition.index)
+            .with_error_code(partition.error_code)
+            .with_high_watermark(partition.high_watermark)
+            .with_last_stable_offset(partition.last_stable_offset)
+            .with_log_start_offset(partition.log_start_offset)
+            .with_aborted_transactions(partition.aborted.clone())
+            .with_preferred_read_replica(replica.into())
+            .with_records(Some(partition.records.concat().into()))
+            .with_diverging_epoch(tags.diverging_epoch)
+            .with_current_leader(tags.current_leader)
+            .with_snapshot_id(tags.snapshot_id)
     };
     let topics = parts.topics.iter().map(|topic| {
         FetchableTopicResponse::default()
@@ -194,7 +202,7 @@ fn holds_all(frame: &[Bytes], records: &[*const u8]) -> bool {
 
 /// The same response with a gap in place of all but the first `kept` buffers of each partition, and
 /// the bytes for the gaps.
-fn with_gaps(parts: &FetchResponseParts, kept: usize) -> (FetchResponseParts, Vec<Bytes>) {
+fn with_gaps(parts: &FetchResponseBody, kept: usize) -> (FetchResponseBody, Vec<Bytes>) {
     let mut parts = parts.clone();
     let mut left_out = Vec::new();
     for partition in parts.topics.iter_mut().flat_map(|t| &mut t.partitions) {
@@ -228,15 +236,15 @@ proptest! {
         id in any::<i32>(),
         kept in 0..3usize,
     ) {
-        for version in ApiKey::Fetch.row().decoded.iter() {
+        for version in Api::Fetch.row().served.iter() {
             let header = RequestHeader {
-                api_key: ApiKey::Fetch,
+                api_key: Api::Fetch,
                 api_version: version,
                 correlation_id: id,
                 client_id: None,
             };
             let frame = whole(parts.encode(&header).expect("encodes"), &mut std::iter::empty());
-            let oracle = encode_response(&header, &crates_fetch_response(&parts, version));
+            let oracle = header.encode_response(&crates_fetch_response(&parts, version));
             let oracle = oracle.expect("encodes");
             prop_assert_eq!(frame.concat(), oracle.clone(), "version {}", version);
             let (with_gaps, left_out) = with_gaps(&parts, kept);
@@ -255,7 +263,7 @@ proptest! {
         id in any::<i32>(),
         client_id in option::of("[a-z]{0,9}"),
     ) {
-        for version in ApiKey::Produce.row().decoded.iter() {
+        for version in Api::Produce.row().served.iter() {
             let client_id = client_id.as_deref();
             let frame = parts.encode(version, id, client_id).expect("encodes");
             let oracle = encode_request(version, id, client_id, &crates_produce_request(&parts));
@@ -276,9 +284,9 @@ fn described_configs_are_the_crates_bytes_and_shared() {
     let failed = DescribeConfigsResult::default()
         .with_error_code(3)
         .with_error_message(Some(StrBytes::from_static_str("there is none")));
-    for version in ApiKey::DescribeConfigs.row().decoded.iter() {
+    for version in Api::DescribeConfigs.row().served.iter() {
         let header = RequestHeader {
-            api_key: ApiKey::DescribeConfigs,
+            api_key: Api::DescribeConfigs,
             api_version: version,
             correlation_id: 7,
             client_id: None,
@@ -290,10 +298,10 @@ fn described_configs_are_the_crates_bytes_and_shared() {
             let mut encoded = vec![large_bytes.clone(); count];
             results.push(failed.clone());
             encoded.push(failed_bytes.clone());
-            let pieces = describe_configs_response(&header, &encoded).unwrap();
+            let pieces = header.encode_describe_configs(&encoded).unwrap();
             let frame = whole(pieces, &mut std::iter::empty());
             let response = DescribeConfigsResponse::default().with_results(results);
-            let oracle = encode_response(&header, &response).unwrap();
+            let oracle = header.encode_response(&response).unwrap();
             assert_eq!(frame.concat(), oracle, "version {version}, {count} times");
             let addresses = addresses(encoded.iter());
             assert!(holds_all(&frame, &addresses), "version {version} copied");

@@ -10,12 +10,12 @@ use serde::Deserialize;
 
 use super::{encoded, round_trip, unhex};
 use crate::protocol::hostile::Direction;
-use crate::protocol::{Api, Header, Parsed, decode_response, unknown_version_reply};
+use crate::protocol::{Api, Parsed, RequestHeader, decode_response, unknown_version_reply};
 
 const MESSAGES: &str = include_str!("../../../../tests/golden/corpus/messages.jsonl");
 const FRAMES: &str = include_str!("../../../../tests/golden/corpus/frames.jsonl");
 
-/// Kinds (direction, key, version) of the corpus that 4.1 has, by its README.
+/// Kinds (direction, key, version) of the corpus that the crate has.
 const KIND_COUNT: usize = 577;
 
 #[derive(Deserialize)]
@@ -44,7 +44,7 @@ fn rows(text: &str) -> impl Iterator<Item = Row> {
         .map(|line| serde_json::from_str(line).expect("a row of the corpus"))
 }
 
-/// Decodes and encodes with the crate alone; `None` when 4.1 does not have the version. No length
+/// Decodes and encodes with the crate alone; `None` if it lacks the version. No length
 /// check: these bytes are in our own repository.
 type Recode = fn(Direction, i16, Bytes) -> Option<Result<Bytes, String>>;
 
@@ -109,6 +109,8 @@ fn crates_recoders() -> BTreeMap<i16, Recode> {
         ReadShareGroupStateRequest, WriteShareGroupStateRequest, DeleteShareGroupStateRequest,
         ReadShareGroupStateSummaryRequest, DescribeShareGroupOffsetsRequest,
         AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+        StreamsGroupHeartbeatRequest, StreamsGroupDescribeRequest,
+        StreamsGroupTopologyDescriptionUpdateRequest, UnregisterControllerRequest,
     }
 }
 
@@ -185,7 +187,7 @@ fn real_frames_decode() {
 }
 
 fn request_frame_decodes(row: &Row) -> Result<(), String> {
-    let incoming = Header::parse(unhex(&row.frame)).map_err(|error| error.to_string())?;
+    let incoming = RequestHeader::parse(unhex(&row.frame)).map_err(|error| error.to_string())?;
     let Parsed::Request { header, body } = incoming else {
         return Err("taken for an unknown version".to_string());
     };
@@ -197,7 +199,7 @@ fn request_frame_decodes(row: &Row) -> Result<(), String> {
 }
 
 fn request_decodes<R: Request>(
-    header: &crate::protocol::Header,
+    header: &crate::protocol::RequestHeader,
     body: Bytes,
 ) -> Result<(), crate::protocol::MalformedFrame> {
     header.decode_request::<R>(body).map(|_| ())

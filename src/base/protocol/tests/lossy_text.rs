@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::encoded;
 use crate::protocol::messages::fetch_request::FetchTopic;
 use crate::protocol::messages::{ApiVersionsRequest, FetchRequest, TopicName};
-use crate::protocol::{ApiKey, StrBytes, check_request};
+use crate::protocol::{Api, StrBytes};
 
 /// Stands for an invalid byte until the message is encoded.
 const MARK: &str = "~";
@@ -39,7 +39,7 @@ fn invalid_bytes_become_replacement_characters_and_the_rest_is_unchanged() {
         for count in [1, 2, 40, 41, 42, 43, 100, 6000] {
             let text = format!("é{}", MARK.repeat(count));
             let body = with_invalid_bytes(&encoded(&fetch(version, &text), version));
-            let checked = check_request(ApiKey::Fetch, version, body.clone()).unwrap();
+            let checked = Api::Fetch.check_request(version, body.clone()).unwrap();
             assert!(checked.decoded_size() > body.len() + 3 * 2 * count);
             let decoded: FetchRequest = checked.decode_request().unwrap();
             assert_eq!(decoded, fetch(version, &text.replace(MARK, "\u{fffd}")));
@@ -52,7 +52,7 @@ fn a_repaired_string_is_truncated_to_the_protocol_limit() {
     let name = StrBytes::from_string(MARK.repeat(32_767));
     let request = ApiVersionsRequest::default().with_client_software_name(name);
     let body = with_invalid_bytes(&encoded(&request, 3));
-    let checked = check_request(ApiKey::ApiVersions, 3, body).unwrap();
+    let checked = Api::ApiVersions.check_request(3, body).unwrap();
     let decoded: ApiVersionsRequest = checked.decode_request().unwrap();
     assert_eq!(*decoded.client_software_name, "\u{fffd}".repeat(32_767 / 3));
 }

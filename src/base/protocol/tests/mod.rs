@@ -2,7 +2,6 @@
 //! as the oracle of our own.
 
 mod api;
-mod api_key;
 mod frame;
 mod gather;
 mod golden;

@@ -16,8 +16,8 @@ use proptest::sample::Index;
 use super::encoded;
 use super::gather::{name, topic_id};
 use crate::protocol::{
-    Api, AppendedPartition, CheckedBody, Header, ProduceResponseWriter, ProduceTopic, from_uuid,
-    to_uuid,
+    Api, AppendedPartition, CheckedBody, ProduceResponseWriter, ProduceTopic, RequestHeader,
+    from_uuid, to_uuid,
 };
 
 fn versions() -> impl Iterator<Item = i16> {
@@ -125,7 +125,7 @@ fn response() -> impl Strategy<Value = ProduceResponse> {
     })
 }
 
-fn written(header: &Header, response: &ProduceResponse) -> Bytes {
+fn written(header: &RequestHeader, response: &ProduceResponse) -> Bytes {
     let (mut topics, mut results) = (Vec::new(), Vec::<&PartitionProduceResponse>::new());
     for topic in &response.responses {
         let start = results.len();
@@ -175,7 +175,7 @@ proptest! {
     fn writer_agrees_with_the_encoder(response in response(), correlation_id in any::<i32>()) {
         for api_version in versions() {
             let api_key = Api::Produce;
-            let header = Header { api_key, api_version, correlation_id, client_id: None };
+            let header = RequestHeader { api_key, api_version, correlation_id, client_id: None };
             let expected = header.encode_response(&response).unwrap();
             prop_assert_eq!(written(&header, &response), expected, "version {}", api_version);
         }

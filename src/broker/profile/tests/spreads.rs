@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringlog_base::metrics::{RequestStage, ShardMetrics};
+use ringlog_base::metrics::{ShardMetrics, Stage};
 use serde_json::json;
 
 use super::{clock, kept, reporter};
@@ -16,10 +16,7 @@ fn verdict(groups: &[(usize, u64, u64)]) -> Verdict {
     let mut all = Vec::from_iter(groups.iter().flat_map(|it| vec![(it.1, it.2); it.0]));
     random.shuffle(&mut all);
     for (flush_us, admit_us) in all {
-        let stages = [
-            (RequestStage::Admit, admit_us),
-            (RequestStage::Flush, flush_us),
-        ];
+        let stages = [(Stage::Admit, admit_us), (Stage::Flush, flush_us)];
         let (clock, shard) = (clock(&metrics, &stages), &mut shards[random.usize(..2)]);
         shard.record(&clock, || kept(&clock));
         shard.add_latency(0, clock.latency_us(), || kept(&clock));

@@ -8,7 +8,7 @@
 
 use std::net::IpAddr;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
 pub(in crate::server) use ringlog_base::types::AclOperation;
 use ringlog_base::types::TopicId;
@@ -120,7 +120,7 @@ impl Call {
     #[cold]
     pub(in crate::server) fn report_denial(&self, operation: AclOperation, resource: Resource<'_>) {
         let metrics = self.node.shard.metrics();
-        metrics.count(ShardCounter::AuthorizationsDenied, 1);
+        metrics.count(Counter::AuthorizationsDenied, 1);
         self.audit_denial(operation, resource);
     }
 

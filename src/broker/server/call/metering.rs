@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::{Api, CheckedBody, FRAME_PREFIX_SIZE};
 use ringlog_machines::metadata::{ClientQuotas, QuotaKind};
 use ringlog_runtime::io::timed;
@@ -115,8 +115,8 @@ impl Meter {
             node.shard.recorder().throttled(&self.client_id, now, pause);
             session.throttle.pause(now, pause);
             let metrics = node.shard.metrics();
-            metrics.count(ShardCounter::RequestsThrottled, 1);
-            metrics.count(ShardCounter::ThrottleTime, pause.as_nanos() as u64);
+            metrics.count(Counter::RequestsThrottled, 1);
+            metrics.count(Counter::ThrottleTime, pause.as_nanos() as u64);
         }
         pause
     }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::ShardId;
 use ringlog_runtime::io::Reader;
 
@@ -103,5 +103,5 @@ pub(in crate::server) async fn wait_to_leave(
 pub(in crate::server) fn abandon(node: &Node, weight: &mut Weight) {
     weight.assign_to(node.reactor.shard());
     let metrics = node.shard.metrics();
-    metrics.count_one(ShardCounter::ConnectionMovesAbandoned);
+    metrics.count_one(Counter::ConnectionMovesAbandoned);
 }

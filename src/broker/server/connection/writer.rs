@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{Distribution, RequestStage, ShardCounter};
+use ringlog_base::metrics::{Counter, Distribution, Stage};
 use ringlog_base::protocol::OnDisconnect;
 use ringlog_runtime::io::Writer;
 
@@ -94,7 +94,7 @@ async fn send_one_gather(
         _ => reply.await?,
     };
     charge.keep_response(answer.size_beside_records());
-    lap(node, &clock, RequestStage::ReplyQueue);
+    lap(node, &clock, Stage::ReplyQueue);
     let mut answered = vec![(clock, charge)];
     let mut failed = None;
     while !answer.has_deferred() && answer.ready_size() < GATHER_SIZE_MAX {
@@ -110,7 +110,7 @@ async fn send_one_gather(
             }
             Some(Ok(more)) => {
                 next.charge.keep_response(more.size_beside_records());
-                lap(node, &next.clock, RequestStage::ReplyQueue);
+                lap(node, &next.clock, Stage::ReplyQueue);
                 answer.append(more);
                 answered.push((next.clock, next.charge));
             }
@@ -122,7 +122,7 @@ async fn send_one_gather(
     }
     send(node, state, answer, writer).await?;
     for (clock, _) in &answered {
-        lap(node, clock, RequestStage::Send);
+        lap(node, clock, Stage::Send);
         let clock = clock.get();
         node.shard
             .recorder()
@@ -167,7 +167,7 @@ async fn send(
             answer.continue_after(*file);
         }
         let metrics = node.shard.metrics();
-        metrics.count(ShardCounter::SentBytes, size as u64);
+        metrics.count(Counter::SentBytes, size as u64);
         state.traffic.add_out(size);
         state.weight.borrow_mut().add_traffic(size);
         metrics.record(Distribution::SendSize, size as u64);

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_control::quorum::{AcceptError, KafkaClient};
 use ringlog_runtime::io::Semaphore;
 use ringlog_settings::security::listener::ListenerSecurity;
@@ -39,15 +39,11 @@ pub(in crate::server) fn serve_clients(
         let connections = connections.clone();
         let serving = async move {
             let frames = FrameBuffer::starting_with(client.received);
-            node.shard
-                .metrics()
-                .count_one(ShardCounter::ConnectionsAccepted);
+            node.shard.metrics().count_one(Counter::ConnectionsAccepted);
             let connection = Connection::new(&node, session, client.halves, frames);
             let departure = connections.serve(&node, connection).await;
             debug_assert!(departure.is_none(), "a controller's clients do not move");
-            node.shard
-                .metrics()
-                .count_one(ShardCounter::ConnectionsClosed);
+            node.shard.metrics().count_one(Counter::ConnectionsClosed);
             drop(slot);
         };
         reactor.spawn(serving).detach();

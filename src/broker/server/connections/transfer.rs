@@ -7,7 +7,7 @@
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_runtime::io::DetachedConnection;
 
 use super::Connections;
@@ -62,8 +62,8 @@ fn depart(node: &Node, departure: Departure, source: Source) -> ControlFlow<(), 
     };
     logging::debug!(%peer, to = to.0, ?reason, "moving a connection to another shard");
     node.shard.metrics().count_one(match reason {
-        Reason::Affinity => ShardCounter::ConnectionAffinityMoves,
-        Reason::Balance => ShardCounter::ConnectionBalanceMoves,
+        Reason::Affinity => Counter::ConnectionAffinityMoves,
+        Reason::Balance => Counter::ConnectionBalanceMoves,
     });
     let mover = &node.mover;
     mover.counts.moved(node.reactor.shard().index(), to.index());
@@ -111,7 +111,7 @@ pub(in crate::server) async fn receive(node: &Rc<Node>, connections: &Connection
 /// Counts the end of a connection on this shard.
 pub(in crate::server) fn count_closed(node: &Node, source: Source) {
     let metrics = node.shard.metrics();
-    metrics.count_one(ShardCounter::ConnectionsClosed);
+    metrics.count_one(Counter::ConnectionsClosed);
     let here = node.reactor.shard().index();
     node.mover.counts.remove(source.listener, source.ip, here);
 }

@@ -6,7 +6,7 @@
 //! are committed, also if `ack_when_committed` is false.
 
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::{AddRaftVoterRequest, AddRaftVoterResponse};
+use ringlog_base::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ringlog_control::quorum::QuorumRequest;
 use serde_json::json;
 

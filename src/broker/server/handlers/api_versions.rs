@@ -8,12 +8,9 @@
 //! From v5, a client can name the cluster and node that it expects. It gets REBOOTSTRAP_REQUIRED if
 //! the address now belongs to another one (KIP-1242).
 
-use ringlog_base::metrics::RequestStage;
-use ringlog_base::protocol::latest::ApiVersionsRequest;
-use ringlog_base::protocol::messages::ApiVersionsResponse;
-use ringlog_base::protocol::{
-    Api, CheckedBody, api_versions_response_at, is_client_software_valid,
-};
+use ringlog_base::metrics::Stage;
+use ringlog_base::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use ringlog_base::protocol::{Api, CheckedBody, api_versions_response, is_client_software_valid};
 use ringlog_base::types::KafkaErrorCode;
 
 use crate::profile::kept_client_id;
@@ -34,7 +31,7 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
     let epoch = call.node.shard.finalized_features_epoch();
     let release = call.node.shard.image().finalized_release();
     let mut response = match check(call, &request) {
-        Ok(()) => api_versions_response_at(version, epoch, release),
+        Ok(()) => api_versions_response(version, epoch, release),
         Err(error) => ApiVersionsResponse::default().with_error_code(call.counted(error.code())),
     };
     if call.session.is_on_controller {
@@ -56,7 +53,7 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
             .software
             .get_or_init(|| software.map(|it| kept_client_id(it).to_owned()));
     }
-    call.lap(RequestStage::Handle);
+    call.lap(Stage::Handle);
     let mut header = call.header.clone();
     header.api_version = version.min(RESPONSE_VERSION_MAX);
     Ok(call.queue(header.encode_response(&response)?.into()))

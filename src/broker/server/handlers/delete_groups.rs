@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::delete_groups_response::DeletableGroupResult;
-use ringlog_base::protocol::latest::{DeleteGroupsRequest, DeleteGroupsResponse};
+use ringlog_base::protocol::messages::delete_groups_response::DeletableGroupResult;
+use ringlog_base::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ringlog_machines::coordinator::groups::GroupCall;
 use serde_json::Value;
 

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::RequestStage;
+use ringlog_base::metrics::Stage;
 use ringlog_base::protocol::messages::DescribeConfigsRequest;
 use ringlog_base::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ringlog_base::protocol::messages::describe_configs_response::{
@@ -55,7 +55,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let request: DescribeConfigsRequest = call.decode(body)?;
     Ok(Box::pin(async move {
         let results = results(&call, &request).await?;
-        call.lap(RequestStage::Handle);
+        call.lap(Stage::Handle);
         let frame = call.header.encode_describe_configs(&results)?;
         Ok(Answer::with_deferred(frame, [], None))
     }))

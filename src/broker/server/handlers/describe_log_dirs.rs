@@ -14,12 +14,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use ringlog_base::protocol::latest::describe_log_dirs_request::DescribableLogDirTopic;
-use ringlog_base::protocol::latest::describe_log_dirs_response::{
+use ringlog_base::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use ringlog_base::protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use ringlog_base::protocol::latest::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::messages::{
+    DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName,
+};
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 

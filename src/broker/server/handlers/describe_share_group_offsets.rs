@@ -7,16 +7,15 @@
 //! From v1, a partition has its lag (KIP-1226): the unfinished offsets below the high watermark. It
 //! is -1 if the partition's leader does not respond within 5 seconds.
 
-use ringlog_base::protocol::latest::describe_share_group_offsets_response::{
+use ringlog_base::protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group,
     DescribeShareGroupOffsetsResponsePartition as Partition,
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
-use ringlog_base::protocol::latest::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+use ringlog_base::protocol::messages::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, TopicName,
     describe_share_group_offsets_request,
 };
-use ringlog_base::protocol::messages::TopicName;
 use ringlog_base::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
 use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 use ringlog_machines::coordinator::Failure;

@@ -143,7 +143,7 @@ fn session_error(
     call.count_error(error);
     let mut parts = response(error, session_id, Vec::new());
     parts.throttle_time_ms = throttle_time_ms(call.quota.throttle_time);
-    let frame = parts.encode_for(&call.header)?;
+    let frame = parts.encode(&call.header)?;
     Ok(Answer::with_deferred(frame, [], None))
 }
 
@@ -211,7 +211,7 @@ fn answer(
     }
     let mut parts = response(KafkaErrorCode::NONE, session_id, topics);
     name_leaders(call, &mut parts);
-    let frame = parts.encode_for(&call.header)?;
+    let frame = parts.encode(&call.header)?;
     Ok(Answer::with_deferred(frame, deferred, Some(reading.memory)).for_follower(is_follower))
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{RequestStage, ShardCounter};
+use ringlog_base::metrics::{Counter, Stage};
 use ringlog_base::protocol::from_uuid;
 use ringlog_base::protocol::messages::FetchRequest;
 use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -92,12 +92,12 @@ pub(super) async fn read_enough(
     let min_bytes = min_bytes.min(reading.size_max);
     let is_over =
         |it: &Reading| it.is_urgent || it.size >= min_bytes || reactor.recent() >= deadline;
-    call.lap(RequestStage::Session);
+    call.lap(Stage::Session);
     reading.read(call).await?;
     call.lap(if reading.is_cold() {
-        RequestStage::ReadDisk
+        Stage::ReadDisk
     } else {
-        RequestStage::ReadMemory
+        Stage::ReadMemory
     });
     if is_over(&reading) {
         return Ok(reading);
@@ -118,10 +118,10 @@ pub(super) async fn read_enough(
         };
         let left = deadline.since(reactor.recent());
         if reactor.timeout(left, future::or(has_news, must_end)).await != Some(true) {
-            shard.metrics().count_one(ShardCounter::FetchesExpired);
+            shard.metrics().count_one(Counter::FetchesExpired);
             break;
         }
-        shard.metrics().count_one(ShardCounter::FetchWakeups);
+        shard.metrics().count_one(Counter::FetchWakeups);
         reading.take_news(call, request, session);
         reading.read(call).await?;
         if reading.awaits_store() != awaits_store {
@@ -136,9 +136,9 @@ pub(super) async fn read_enough(
 /// Records a wait as a delay by the remote store, or as the long poll that the client asked for.
 fn end_wait(call: &Call, was_for_store: bool) {
     if was_for_store {
-        call.lap(RequestStage::ReadRemote);
+        call.lap(Stage::ReadRemote);
     } else {
-        call.lap(RequestStage::WaitRecords);
+        call.lap(Stage::WaitRecords);
     }
 }
 
@@ -240,8 +240,8 @@ impl Reading {
         self.size += size;
         shard
             .metrics()
-            .count(ShardCounter::FetchedBytesMemory, size as u64);
-        shard.metrics().count_one(ShardCounter::FetchPartitionReads);
+            .count(Counter::FetchedBytesMemory, size as u64);
+        shard.metrics().count_one(Counter::FetchPartitionReads);
         Some(read)
     }
 

@@ -27,11 +27,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::list_offsets_request::ListOffsetsPartition;
-use ringlog_base::protocol::latest::list_offsets_response::{
+use ringlog_base::protocol::messages::list_offsets_request::ListOffsetsPartition;
+use ringlog_base::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ringlog_base::protocol::latest::{ListOffsetsRequest, ListOffsetsResponse};
+use ringlog_base::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 use ringlog_machines::partition::{Isolation, OffsetSpec};
 

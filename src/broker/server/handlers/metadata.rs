@@ -20,7 +20,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ringlog_base::metrics::{RequestStage, ShardCounter};
+use ringlog_base::metrics::{Counter, Stage};
 use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
 use ringlog_base::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -164,8 +164,8 @@ fn all_topics(
         call.node
             .shard
             .metrics()
-            .count_one(ShardCounter::MetadataCacheHits);
-        call.lap(RequestStage::Handle);
+            .count_one(Counter::MetadataCacheHits);
+        call.lap(Stage::Handle);
         return Ok(answer);
     }
     let topics = image
@@ -177,7 +177,7 @@ fn all_topics(
             })
         });
     let response = response(call, topology, topics.collect(), key.cluster_operations);
-    call.lap(RequestStage::Handle);
+    call.lap(Stage::Handle);
     let frame = call.header.encode_response(&response)?;
     // Another shard may have taken a replica offline in the meantime.
     if is_shared && topology.follows_image() {

@@ -5,11 +5,11 @@
 //! new offset beyond `group.coordinator.memory.bytes`, get INVALID_COMMIT_OFFSET_SIZE.
 
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
-use ringlog_base::protocol::latest::offset_commit_response::{
+use ringlog_base::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use ringlog_base::protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
+use ringlog_base::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::groups::GroupCall;
 

@@ -41,7 +41,7 @@ use ringlog_base::batch::{
     BatchError, BatchHeader, Codec, Decompressor, ProduceLimits, ValidatedBatch, Validation,
     faulty_records, validate_in_place, validate_within,
 };
-use ringlog_base::metrics::RequestStage;
+use ringlog_base::metrics::Stage;
 use ringlog_base::protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
 };
@@ -107,7 +107,7 @@ pub(super) async fn handle(call: Call, mut body: CheckedBody) -> Result<ReplyFut
     call.node.shard.produce_request_received(request_size);
     let batches = body.take_batches();
     let request = body.parse_produce();
-    call.lap(RequestStage::Decode);
+    call.lap(Stage::Decode);
     let request = request.map_err(|error| malformed(&call.header, error))?;
     let (mut entries, rejections) = validate_all(&call, &request, batches).await;
     let transaction = transaction_of(&call, &request, &entries, rejections.has_transactional);
@@ -217,7 +217,7 @@ fn send(
     let valid = request.entries.iter().filter(|it| it.batch().is_some());
     let partitions = valid.map(|it| it.partition);
     call.set_subject(partitions.clone().next(), partitions.clone().count());
-    call.lap(RequestStage::Validate);
+    call.lap(Stage::Validate);
     let (shard, clock) = (&call.node.shard, call.clock.get());
     // Without a response there is no timeout, and only the request memory holds the client back.
     let is_in_window = response.acks != ACKS_NONE;

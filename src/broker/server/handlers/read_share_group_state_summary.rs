@@ -3,7 +3,7 @@
 //! without state has the start offset -1.
 
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::ReadShareGroupStateSummaryRequest;
+use ringlog_base::protocol::messages::ReadShareGroupStateSummaryRequest;
 
 use super::share_access::serve;
 use crate::server::answer::ReplyFuture;

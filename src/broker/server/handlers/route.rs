@@ -1,7 +1,7 @@
 //! Maps every API to its handler.
 
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
-use ringlog_base::metrics::RequestStage;
+use ringlog_base::metrics::Stage;
 use ringlog_base::protocol::{APIS, Api, CheckedBody};
 use ringlog_base::types::KafkaErrorCode;
 
@@ -120,7 +120,7 @@ impl Call {
     pub(super) fn decode<R: Request>(&self, body: CheckedBody) -> Result<R, CloseReason> {
         let decoded = body.decode_request();
         let decoded = decoded.map_err(|error| malformed(&self.header, error));
-        self.lap(RequestStage::Decode);
+        self.lap(Stage::Decode);
         decoded
     }
 
@@ -138,7 +138,7 @@ impl Call {
         &self,
         response: &T,
     ) -> Result<Answer, CloseReason> {
-        self.lap(RequestStage::Handle);
+        self.lap(Stage::Handle);
         self.encode(response)
     }
 

@@ -9,11 +9,11 @@
 //! Epoch -1 closes the share session and releases the member's other records. Epoch 0 returns
 //! INVALID_SHARE_SESSION_EPOCH, because only ShareFetch opens a session.
 
-use ringlog_base::metrics::RequestStage;
-use ringlog_base::protocol::latest::share_acknowledge_response::{
+use ringlog_base::metrics::Stage;
+use ringlog_base::protocol::messages::share_acknowledge_response::{
     NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
-use ringlog_base::protocol::latest::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+use ringlog_base::protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 use ringlog_base::protocol::{CheckedBody, from_uuid, to_uuid};
 use ringlog_base::types::TopicIdPartition;
 use ringlog_machines::share_partition::SessionRequest;
@@ -54,7 +54,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         }
     }
     call.set_subject(batches.keys().next().copied(), batches.len());
-    call.lap(RequestStage::Session);
+    call.lap(Stage::Session);
     let results = share_requests::acknowledge(&call, &session, batches, request.is_renew_ack);
     let settings = call.node.shard.share_group_settings(session.group_id());
     let timeout_ms = share_requests::lock_timeout_ms(settings);

@@ -28,11 +28,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{RequestStage, ShardCounter};
-use ringlog_base::protocol::latest::share_fetch_response::{
+use ringlog_base::metrics::{Counter, Stage};
+use ringlog_base::protocol::messages::share_fetch_response::{
     AcquiredRecords as AcquiredOffsets, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
-use ringlog_base::protocol::latest::{ShareFetchRequest, ShareFetchResponse};
+use ringlog_base::protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use ringlog_base::protocol::{
     CheckedBody, RecordPieces, encode_share_fetch_response, from_uuid, to_uuid,
 };
@@ -85,7 +85,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         Err(failure) => return Ok(Box::pin(fail(call, failure, wait_time(&request)))),
     };
     let acknowledged = share_requests::acknowledge(&call, &session, batches, request.is_renew_ack);
-    call.lap(RequestStage::Session);
+    call.lap(Stage::Session);
     Ok(Box::pin(async move {
         let began = call.node.reactor.now();
         let mut outcomes = Outcomes::new();
@@ -93,7 +93,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         for (key, result) in acknowledged.await? {
             outcomes.entry(key).or_default().acknowledge_failure = result.err();
         }
-        call.lap(RequestStage::Handle);
+        call.lap(Stage::Handle);
         let settings = call.node.shard.share_group_settings(session.group_id());
         let wait = session.begin_fetch(&update, |key| {
             let Err(failure) = check_partition(&call, key) else {
@@ -178,7 +178,7 @@ async fn fail(call: Call, failure: Failure, wait_time: Duration) -> Result<Answe
     if failure.error == KafkaErrorCode::SHARE_SESSION_LIMIT_REACHED {
         let reactor = &call.node.reactor;
         reactor.timeout(wait_time, interrupted(&call)).await;
-        call.lap(RequestStage::WaitRecords);
+        call.lap(Stage::WaitRecords);
     }
     let response = ShareFetchResponse::default()
         .with_error_code(call.code_of(&failure))
@@ -251,7 +251,7 @@ impl<'a> Fetch<'a> {
         }
         let call = self.call;
         let (reactor, metrics) = (&call.node.reactor, call.node.shard.metrics());
-        let (mut woken, mut stage) = (None, RequestStage::ReadMemory);
+        let (mut woken, mut stage) = (None, Stage::ReadMemory);
         loop {
             if reactor.now() >= began + wait_time {
                 self.terms.min_bytes = 0;
@@ -268,17 +268,17 @@ impl<'a> Fetch<'a> {
                 interrupted(call).await;
                 None
             });
-            stage = RequestStage::WaitRecords;
+            stage = Stage::WaitRecords;
             match reactor.timeout(deadline.since(reactor.now()), next).await {
                 Some(Some(owners)) if reactor.now() < deadline => {
-                    metrics.count_one(ShardCounter::FetchWakeups);
+                    metrics.count_one(Counter::FetchWakeups);
                     woken = Some(owners);
                 }
                 Some(None) => break,
                 // At the deadline, any number of bytes is enough.
                 _ if self.terms.min_bytes > 1 => self.terms.min_bytes = 0,
                 _ => {
-                    metrics.count_one(ShardCounter::FetchesExpired);
+                    metrics.count_one(Counter::FetchesExpired);
                     break;
                 }
             }

@@ -4,8 +4,8 @@
 //! The client must be allowed to describe every topic of the topology. A requested topology
 //! description (KIP-1331) has the status NOT_STORED, as in Kafka without a plugin.
 
-use ringlog_base::protocol::latest::streams_group_describe_response::DescribedGroup;
-use ringlog_base::protocol::latest::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+use ringlog_base::protocol::messages::streams_group_describe_response::DescribedGroup;
+use ringlog_base::protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::coordinator::Failure;

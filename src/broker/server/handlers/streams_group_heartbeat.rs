@@ -7,8 +7,10 @@
 //! As in Kafka, a topology cannot change or subscribe by regular expression.
 
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::streams_group_heartbeat_request::{TopicInfo, Topology};
-use ringlog_base::protocol::latest::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use ringlog_base::protocol::messages::streams_group_heartbeat_request::{TopicInfo, Topology};
+use ringlog_base::protocol::messages::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_control::controller::{CreateTopics, NewTopic};
 use ringlog_machines::coordinator::Failure;

@@ -3,7 +3,7 @@
 //! response asks for it, which Ringlog's never do.
 
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::{
+use ringlog_base::protocol::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest as Request,
     StreamsGroupTopologyDescriptionUpdateResponse as Response,
 };

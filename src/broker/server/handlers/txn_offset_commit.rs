@@ -9,14 +9,14 @@
 //! (KIP-1319).
 
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::offset_commit_request::{
+use ringlog_base::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ringlog_base::protocol::latest::offset_commit_response::OffsetCommitResponseTopic;
-use ringlog_base::protocol::latest::txn_offset_commit_response::{
+use ringlog_base::protocol::messages::offset_commit_response::OffsetCommitResponseTopic;
+use ringlog_base::protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use ringlog_base::protocol::latest::{
+use ringlog_base::protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use ringlog_base::types::KafkaErrorCode;

@@ -8,7 +8,7 @@
 //! quorum. Kafka rejects only the active controller.
 
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::{UnregisterControllerRequest, UnregisterControllerResponse};
+use ringlog_base::protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 use ringlog_base::types::Release;
 use ringlog_control::quorum::QuorumRequest;
 use serde_json::json;

@@ -6,7 +6,7 @@
 //! whatever the delivery count, and a state epoch above the stored one gets FENCED_STATE_EPOCH.
 
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::WriteShareGroupStateRequest;
+use ringlog_base::protocol::messages::WriteShareGroupStateRequest;
 
 use super::share_access::serve;
 use crate::server::answer::ReplyFuture;

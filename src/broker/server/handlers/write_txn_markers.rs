@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use ringlog_base::batch::TransactionMarker;
 use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::latest::write_txn_markers_response::{
+use ringlog_base::protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
-use ringlog_base::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use ringlog_base::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 
 use crate::server::answer::ReplyFuture;

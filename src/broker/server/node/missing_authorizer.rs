@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use ringlog_base::protocol::{Api, Header};
+use ringlog_base::protocol::{Api, RequestHeader};
 use ringlog_base::types::Monotonic;
 use ringlog_settings::config::BrokerConfig;
 use ringlog_settings::security::acl::StandardAuthorizer;
@@ -36,7 +36,7 @@ impl MissingAuthorizer {
         })
     }
 
-    fn is_from_broker(&self, shard: &Shard, session: &Session, header: &Header) -> bool {
+    fn is_from_broker(&self, shard: &Shard, session: &Session, header: &RequestHeader) -> bool {
         let is_trusted = match &self.of_brokers {
             Some(authorizer) => shard.with_image(|image| {
                 authorizer.allows_cluster_action(
@@ -56,7 +56,12 @@ impl MissingAuthorizer {
 
     /// Admits logins, and other brokers so that replication continues.
     #[cold]
-    fn admit(&self, node: &Node, session: &Session, header: &Header) -> Result<(), CloseReason> {
+    fn admit(
+        &self,
+        node: &Node,
+        session: &Session,
+        header: &RequestHeader,
+    ) -> Result<(), CloseReason> {
         let is_login = matches!(
             header.api_key,
             Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate
@@ -88,7 +93,7 @@ impl Node {
     pub(in crate::server) fn require_authorizer_for_acls(
         &self,
         session: &Session,
-        header: &Header,
+        header: &RequestHeader,
     ) -> Result<(), CloseReason> {
         let missing = self.unenforced_acls();
         missing.map_or(Ok(()), |it| it.admit(self, session, header))

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_machines::metadata::{QuotaKind, ResolvedQuota};
 use ringlog_runtime::io::{Notify, Reactor};
@@ -103,9 +103,7 @@ impl ConnectionRate {
             self.shard.hand_over(to, incoming);
             return None;
         }
-        self.shard
-            .metrics()
-            .count_one(ShardCounter::ConnectionsDelayed);
+        self.shard.metrics().count_one(Counter::ConnectionsDelayed);
         delayed.push_back(Delayed {
             since: self.reactor.now(),
             origin,
@@ -115,9 +113,7 @@ impl ConnectionRate {
         self.has_delayed.notify_all();
         let is_full = delayed.len() > DELAYED_COUNT_MAX;
         let oldest = delayed.pop_front_if(|_| is_full)?;
-        self.shard
-            .metrics()
-            .count_one(ShardCounter::ConnectionsRefused);
+        self.shard.metrics().count_one(Counter::ConnectionsRefused);
         Some((oldest.to, oldest.incoming))
     }
 

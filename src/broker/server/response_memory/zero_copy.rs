@@ -3,7 +3,7 @@
 use std::io::Result;
 
 use bytes::Bytes;
-use ringlog_base::metrics::{ShardCounter, ShardMetrics};
+use ringlog_base::metrics::{Counter, ShardMetrics};
 use ringlog_runtime::io::{FileSlice, SendCall, Writer};
 use ringlog_settings::config::FetchPath;
 
@@ -49,9 +49,9 @@ impl ZeroCopy {
         slice: &mut FileSlice,
     ) -> Result<()> {
         let (call, counter) = match self.path {
-            _ if is_encrypted => (SendCall::Sendfile, ShardCounter::FetchedBytesCopied),
-            FetchPath::Splice => (SendCall::Splice, ShardCounter::FetchedBytesSplice),
-            _ => (SendCall::Sendfile, ShardCounter::FetchedBytesSendfile),
+            _ if is_encrypted => (SendCall::Sendfile, Counter::FetchedBytesCopied),
+            FetchPath::Splice => (SendCall::Splice, Counter::FetchedBytesSplice),
+            _ => (SendCall::Sendfile, Counter::FetchedBytesSendfile),
         };
         let size = slice.size();
         writer.send_file(before, slice, call).await?;

@@ -14,7 +14,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{ShardCounter, ShardGauge, ShardMetrics};
+use ringlog_base::metrics::{Counter, Gauge, ShardMetrics};
 use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{Closer, CpuShare, Notify, Priority, Reactor};
 use ringlog_settings::config::BrokerConfig;
@@ -58,7 +58,7 @@ impl Handshakes {
     ) -> Rc<Handshakes> {
         let timeout_ms = config.settings.number("authentication.timeout.ms");
         let count_max = config.settings.number("shard.handshakes.max");
-        metrics.set_gauge(ShardGauge::HandshakesLimit, count_max);
+        metrics.set_gauge(Gauge::HandshakesLimit, count_max);
         Rc::new(Handshakes {
             reactor: reactor.clone(),
             metrics: metrics.clone(),
@@ -134,7 +134,7 @@ impl Handshake {
             .incomplete
             .borrow_mut()
             .insert(position, Rc::downgrade(self));
-        self.all.metrics.adjust_gauge(ShardGauge::Handshakes, 1);
+        self.all.metrics.adjust_gauge(Gauge::Handshakes, 1);
     }
 
     /// Returns whether the handshake was still incomplete.
@@ -147,7 +147,7 @@ impl Handshake {
             .is_some();
         self.all
             .metrics
-            .adjust_gauge(ShardGauge::Handshakes, -i64::from(was_there));
+            .adjust_gauge(Gauge::Handshakes, -i64::from(was_there));
         was_there
     }
 
@@ -161,7 +161,7 @@ impl Handshake {
             closer.close();
         }
         let (all, now) = (&self.all, self.all.reactor.recent());
-        all.metrics.count_one(ShardCounter::HandshakesDropped);
+        all.metrics.count_one(Counter::HandshakesDropped);
         if now >= all.next_warning_at.get() {
             all.next_warning_at.set(now + WARNING_INTERVAL);
             logging::warn!(
@@ -207,7 +207,7 @@ impl Handshake {
         let admitted = future::or(self.dropped(), admitted).await;
         let now = reactor.now();
         all.metrics.count(
-            ShardCounter::HandshakeWaitTime,
+            Counter::HandshakeWaitTime,
             now.since(queued_at).as_nanos() as u64,
         );
         if admitted.is_none() {
@@ -236,7 +236,7 @@ impl Drop for Handshake {
             && self.has_steps()
             && self.all.reactor.now().since(self.began_at) >= self.all.timeout
         {
-            self.all.metrics.count_one(ShardCounter::HandshakeTimeouts);
+            self.all.metrics.count_one(Counter::HandshakeTimeouts);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_clients::client::ClientSecurity;
 use ringlog_control::quorum::{QuorumSecurity, Refusal};
 use ringlog_runtime::io::Reactor;
@@ -235,5 +235,5 @@ pub(in crate::server) async fn follow_store_settings(
 async fn refresh(reactor: &Reactor, shard: &Shard, stores: &Arc<ListenerStores>) {
     let stores = Arc::clone(stores);
     let count = reactor.beside(move || stores.refresh()).await;
-    (shard.metrics()).count(ShardCounter::CertificateReloads, count);
+    (shard.metrics()).count(Counter::CertificateReloads, count);
 }

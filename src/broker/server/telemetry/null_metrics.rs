@@ -4,7 +4,7 @@
 //! fail the client's other requests, once in every push interval.
 
 use bytes::Bytes;
-use ringlog_base::protocol::{Api, Header};
+use ringlog_base::protocol::{Api, RequestHeader};
 
 /// `metrics` follows the instance ID, the subscription ID, `terminating` and the compression type.
 const METRICS_POSITION: usize = 16 + 4 + 1 + 1;
@@ -14,7 +14,7 @@ const NULL_ENDING: &[u8] = &[0, 0];
 const EMPTY_ENDING: &[u8] = &[1, 0];
 
 /// Replaces null metrics with empty ones. Returns any other request body unchanged.
-pub(in crate::server) fn replace_null_metrics(header: &Header, body: Bytes) -> Bytes {
+pub(in crate::server) fn replace_null_metrics(header: &RequestHeader, body: Bytes) -> Bytes {
     if (header.api_key, header.api_version) == (Api::PushTelemetry, 0)
         && let Some((fields, ending)) = body.split_at_checked(METRICS_POSITION)
         && ending.starts_with(NULL_ENDING)

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{ShardCounter, Work};
+use ringlog_base::metrics::{Counter, Work};
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_runtime::io::OneshotReceiver;
 
@@ -228,13 +228,10 @@ impl Attempt<'_> {
     /// Counts the outcome, and logs the first partition that has moved and the first that has not.
     fn report(&self, pause: Duration) {
         let (Outcome { moved, stayed }, metrics) = (&self.outcome, self.core.metrics());
-        metrics.count(ShardCounter::ShardMoves, moved.len() as u64);
-        metrics.count(ShardCounter::ShardMovesAbandoned, stayed.len() as u64);
-        metrics.count(ShardCounter::ShardMovePauseTime, pause.as_nanos() as u64);
-        metrics.count(
-            ShardCounter::ShardMoveLongPauses,
-            (pause > LONG_PAUSE).into(),
-        );
+        metrics.count(Counter::ShardMoves, moved.len() as u64);
+        metrics.count(Counter::ShardMovesAbandoned, stayed.len() as u64);
+        metrics.count(Counter::ShardMovePauseTime, pause.as_nanos() as u64);
+        metrics.count(Counter::ShardMoveLongPauses, (pause > LONG_PAUSE).into());
         let (image, pause_us) = (self.core.image(), pause.as_micros());
         let describe = |of: &Move| {
             let name = &image.topic(of.partition.topic_id)?.name;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{ShardCounter, ShardGauge};
+use ringlog_base::metrics::{Counter, Gauge};
 use ringlog_base::types::ShardId;
 use ringlog_runtime::io::Notify;
 
@@ -137,7 +137,7 @@ impl Feature for Balance {
 
     fn set_gauges(&self, core: &Core) {
         core.metrics()
-            .set_gauge(ShardGauge::FoldedPartitions, gauge(core.folded_count()));
+            .set_gauge(Gauge::FoldedPartitions, gauge(core.folded_count()));
     }
 }
 
@@ -208,7 +208,7 @@ async fn run(core: Rc<Core>) {
             policy.finish(&plan, &outcome.moved, &failed);
             if !outcome.moved.is_empty() {
                 core.metrics().count(
-                    ShardCounter::ShardSpreads,
+                    Counter::ShardSpreads,
                     (plan.reason == Reason::Spread).into(),
                 );
                 // The next sample covers neither the former layout nor the cost of the moves.

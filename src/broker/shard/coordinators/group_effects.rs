@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::StrBytes;
 use ringlog_machines::coordinator::groups::{GroupCoordinator, GroupResponse};
 
@@ -47,8 +47,7 @@ async fn assign(core: Rc<Core>, host: Rc<Host<GroupCoordinator>>, group_id: StrB
         return;
     };
     let job = core.reactor().beside(move || job.run()).await;
-    core.metrics()
-        .count_one(ShardCounter::GroupAssignmentsOffloaded);
+    core.metrics().count_one(Counter::GroupAssignmentsOffloaded);
     pacer::wait(&core).await;
     let ended = now(&core);
     host.step(&core, |runtime| {

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::ShardGauge;
+use ringlog_base::metrics::Gauge;
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 use ringlog_machines::coordinator::groups::{
     GroupCoordinator, GroupLoader, GroupRequest, GroupResponse,
@@ -103,11 +103,11 @@ impl Feature for GroupCoordinators {
             unavailable_count += usize::from(loaded.is_none());
         }
         let set = |name, value: usize| core.metrics().set_gauge(name, gauge(value));
-        set(ShardGauge::GroupMemoryBytes, memory_size);
-        set(ShardGauge::Groups, group_count);
-        set(ShardGauge::UnavailableCoordinators, unavailable_count);
+        set(Gauge::GroupMemoryBytes, memory_size);
+        set(Gauge::Groups, group_count);
+        set(Gauge::UnavailableCoordinators, unavailable_count);
         if core.reactor().shard().index() == 0 {
-            set(ShardGauge::GroupMemoryLimitBytes, self.memory.limit());
+            set(Gauge::GroupMemoryLimitBytes, self.memory.limit());
         }
     }
 

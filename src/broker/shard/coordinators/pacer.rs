@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_machines::coordinator::WORK_PER_SLICE;
 use ringlog_runtime::io::Semaphore;
 
@@ -52,7 +52,7 @@ pub(super) async fn wait(core: &Core) {
     let pacer = Pacer::of(core);
     let _permit = pacer.queue.acquire(1).await;
     if pacer.work.get() >= WORK_PER_SLICE {
-        core.metrics().count_one(ShardCounter::CoordinatorYields);
+        core.metrics().count_one(Counter::CoordinatorYields);
         core.reactor().yield_now().await;
         pacer.work.set(0);
     }

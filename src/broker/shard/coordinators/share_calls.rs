@@ -10,11 +10,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::{
-    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
-};
 use ringlog_base::protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, TopicIdPartition};
 use ringlog_clients::client::{Backoff, Connection};

@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringlog_base::metrics::{ShardCounter, ShardMetrics};
+use ringlog_base::metrics::{Counter, ShardMetrics};
 use ringlog_base::types::{ShardId, TopicIdPartition};
 use ringlog_runtime::io::{Mesh, OneshotReceiver, OneshotSender, oneshot};
 
@@ -127,7 +127,7 @@ impl Peers {
     }
 
     fn push(&self, to: ShardId, message: Message) {
-        self.metrics.count_one(ShardCounter::MeshMessages);
+        self.metrics.count_one(Counter::MeshMessages);
         self.mesh.push(to, message);
     }
 

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use ringlog_base::metrics::{ShardCounter, ShardGauge, ShardMetrics};
+use ringlog_base::metrics::{Counter, Gauge, ShardMetrics};
 
 use super::core::{Core, Shard};
 
@@ -38,18 +38,18 @@ impl Core {
         }
         let tail_bytes = self.tail_budget.used();
         let metrics = &self.metrics;
-        metrics.set_gauge(ShardGauge::Partitions, gauge(replicas.len()));
+        metrics.set_gauge(Gauge::Partitions, gauge(replicas.len()));
         metrics.set_gauge(
-            ShardGauge::OfflinePartitions,
+            Gauge::OfflinePartitions,
             gauge(self.replicas.offline_count()),
         );
-        metrics.set_gauge(ShardGauge::LogSizeBytes, gauge(log_size));
-        metrics.set_gauge(ShardGauge::PreallocatedBytes, gauge(preallocated));
-        metrics.set_gauge(ShardGauge::LogOffsets, offsets);
-        metrics.set_gauge(ShardGauge::UnwrittenBytes, gauge(unwritten));
-        metrics.set_gauge(ShardGauge::UnflushedBytes, gauge(unflushed));
-        metrics.set_gauge(ShardGauge::TailCacheBytes, gauge(tail_bytes));
-        metrics.set_gauge(ShardGauge::ParkedProduces, gauge(parked_produces));
+        metrics.set_gauge(Gauge::LogSizeBytes, gauge(log_size));
+        metrics.set_gauge(Gauge::PreallocatedBytes, gauge(preallocated));
+        metrics.set_gauge(Gauge::LogOffsets, offsets);
+        metrics.set_gauge(Gauge::UnwrittenBytes, gauge(unwritten));
+        metrics.set_gauge(Gauge::UnflushedBytes, gauge(unflushed));
+        metrics.set_gauge(Gauge::TailCacheBytes, gauge(tail_bytes));
+        metrics.set_gauge(Gauge::ParkedProduces, gauge(parked_produces));
         self.fetches.set_gauges(metrics);
         self.replication.set_gauges(self.reactor.shard(), metrics);
 
@@ -62,13 +62,10 @@ impl Core {
         super::replicas::verification::set_gauges(self);
         super::replicas::producer_budget::set_gauges(self);
         if let Some(load) = self.reactor.load() {
-            metrics.set_gauge(ShardGauge::ReactorTasks, gauge(load.tasks));
-            metrics.set_gauge(ShardGauge::ReactorOperations, gauge(load.operations));
-            metrics.set_gauge(ShardGauge::ReactorTimers, gauge(load.timers));
-            metrics.set_gauge(
-                ShardGauge::IoDriverEpoll,
-                i64::from(self.reactor.uses_epoll()),
-            );
+            metrics.set_gauge(Gauge::ReactorTasks, gauge(load.tasks));
+            metrics.set_gauge(Gauge::ReactorOperations, gauge(load.operations));
+            metrics.set_gauge(Gauge::ReactorTimers, gauge(load.timers));
+            metrics.set_gauge(Gauge::IoDriverEpoll, i64::from(self.reactor.uses_epoll()));
         }
         self.read_thread_usage();
         if let Some(probe) = &*self.probe.borrow() {
@@ -81,11 +78,11 @@ impl Core {
         if let Some(usage) = self.reactor.thread_usage() {
             let cpu_time = u64::try_from(usage.cpu_time.as_nanos()).unwrap_or(u64::MAX);
             let metrics = &self.metrics;
-            metrics.raise(ShardCounter::ShardCpuTime, cpu_time);
+            metrics.raise(Counter::ShardCpuTime, cpu_time);
             let polling_time = self.reactor.polling_time().as_nanos() as u64;
-            metrics.raise(ShardCounter::ShardPollingTime, polling_time);
-            metrics.raise(ShardCounter::ShardWakeups, usage.wakeups);
-            metrics.raise(ShardCounter::HugePageBytes, self.reactor.huge_page_bytes());
+            metrics.raise(Counter::ShardPollingTime, polling_time);
+            metrics.raise(Counter::ShardWakeups, usage.wakeups);
+            metrics.raise(Counter::HugePageBytes, self.reactor.huge_page_bytes());
         }
     }
 
@@ -96,7 +93,7 @@ impl Core {
             window_size += directory.scheduling().window_size();
         }
         self.metrics
-            .set_gauge(ShardGauge::WriteWindowBytes, gauge(window_size));
+            .set_gauge(Gauge::WriteWindowBytes, gauge(window_size));
     }
 
     fn set_stable_offset_gauges(&self) {
@@ -109,8 +106,8 @@ impl Core {
             }
         }
         let metrics = &self.metrics;
-        metrics.set_gauge(ShardGauge::OldestTransactionAge, gauge(age_max));
-        metrics.set_gauge(ShardGauge::StableOffsetLag, lag_max);
+        metrics.set_gauge(Gauge::OldestTransactionAge, gauge(age_max));
+        metrics.set_gauge(Gauge::StableOffsetLag, lag_max);
     }
 }
 

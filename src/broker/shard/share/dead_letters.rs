@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::batch::{Decompressor, ProduceLimits, ValidatedBatch, validate_within};
-use ringlog_base::metrics::{ShardCounter, StageClock};
+use ringlog_base::metrics::{Counter, StageClock};
 use ringlog_base::protocol::messages::ProduceRequest;
 use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ringlog_base::protocol::to_uuid;
@@ -302,7 +302,7 @@ async fn write_as(shard: &Shard, job: Arc<Job>, form: Form) -> Result<Offset, Fa
 
 fn report_omission(core: &Core, hosted: &Hosted, offset: Offset, reason: &str) {
     core.metrics()
-        .count_one(ShardCounter::ShareDeadLettersIncomplete);
+        .count_one(Counter::ShareDeadLettersIncomplete);
     let now = core.reactor().now();
     hosted.with(|state| {
         let warn_at = &mut state.dead_letter_writer.warn_of_omission_at;

@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::mem::take;
 use std::rc::Rc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{KafkaErrorCode, Offset, TopicIdPartition};
 use ringlog_machines::coordinator::Failure;
 use ringlog_machines::coordinator::share::{ShareState, StateBatch};
@@ -172,9 +172,9 @@ async fn write(shard: &Shard, hosted: &Hosted) {
     };
     let core = &shard.core;
     let result = shard.write_share_state(hosted.key.clone(), changes).await;
-    core.metrics().count(ShardCounter::ShareStateWrites, 1);
+    core.metrics().count(Counter::ShareStateWrites, 1);
     if let Err(failure) = &result {
-        core.metrics().count(ShardCounter::ShareStateFailures, 1);
+        core.metrics().count(Counter::ShareStateFailures, 1);
         logging::debug!(key = ?hosted.key, ?failure, "failed to write share partition state");
     }
     hosted.with(|state| {
@@ -210,7 +210,7 @@ async fn read(shard: &Shard, hosted: &Hosted) {
         }
         // The timer repeats the read while fetches ask for the partition.
         Err(failure) if is_transient(&failure) => {
-            core.metrics().count(ShardCounter::ShareStateFailures, 1);
+            core.metrics().count(Counter::ShareStateFailures, 1);
             logging::debug!(key = ?hosted.key, ?failure, "failed to read share partition state");
         }
         Err(failure) => {

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{ShardCounter, ShardGauge, SharePartitionMetrics, ShareScrape};
+use ringlog_base::metrics::{Counter, Gauge, SharePartitionMetrics, ShareScrape};
 
 use super::persist;
 use super::registry::{Hosted, Shares, lead};
@@ -89,27 +89,24 @@ pub(in crate::shard) fn set_share_gauges(core: &Core) {
         pending += figures.dead_letters_pending;
     }
     let metrics = core.metrics();
-    metrics.set_gauge(ShardGauge::SharePartitions, gauge(all.len()));
-    metrics.set_gauge(ShardGauge::ShareBacklog, gauge(backlog));
-    metrics.set_gauge(ShardGauge::ShareInFlight, gauge(in_flight));
-    metrics.set_gauge(ShardGauge::ShareDeadLettersPending, gauge(pending));
+    metrics.set_gauge(Gauge::SharePartitions, gauge(all.len()));
+    metrics.set_gauge(Gauge::ShareBacklog, gauge(backlog));
+    metrics.set_gauge(Gauge::ShareInFlight, gauge(in_flight));
+    metrics.set_gauge(Gauge::ShareDeadLettersPending, gauge(pending));
     if core.reactor().shard().index() == 0 {
         let session_count = Shares::of(core).sessions.count();
-        metrics.set_gauge(ShardGauge::ShareSessions, gauge(session_count));
+        metrics.set_gauge(Gauge::ShareSessions, gauge(session_count));
     }
     for (counter, total) in [
-        (ShardCounter::ShareDelivered, counts.delivered),
-        (ShardCounter::ShareRedelivered, counts.redelivered),
-        (ShardCounter::ShareAccepted, counts.accepted),
-        (ShardCounter::ShareReleased, counts.released),
-        (ShardCounter::ShareRejected, counts.rejected),
-        (ShardCounter::ShareGaps, counts.gaps),
-        (ShardCounter::ShareDeadLettered, counts.dead_lettered),
-        (ShardCounter::ShareLockExpired, counts.lock_expired),
-        (
-            ShardCounter::ShareLimitReached,
-            counts.delivery_limit_reached,
-        ),
+        (Counter::ShareDelivered, counts.delivered),
+        (Counter::ShareRedelivered, counts.redelivered),
+        (Counter::ShareAccepted, counts.accepted),
+        (Counter::ShareReleased, counts.released),
+        (Counter::ShareRejected, counts.rejected),
+        (Counter::ShareGaps, counts.gaps),
+        (Counter::ShareDeadLettered, counts.dead_lettered),
+        (Counter::ShareLockExpired, counts.lock_expired),
+        (Counter::ShareLimitReached, counts.delivery_limit_reached),
     ] {
         metrics.raise(counter, total);
     }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use ringlog_base::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{KafkaErrorCode, Offset};
 use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_runtime::io::SharedPermit;
@@ -89,7 +89,7 @@ impl Leadership {
         let producers = match read_producers(&self.store, &session.keys, last).await {
             // One lost object must not make the whole history unreadable.
             Err(error) if error.is_bad_object() => {
-                (self.core.metrics()).count(ShardCounter::RemoteCorruptions, 1);
+                (self.core.metrics()).count(Counter::RemoteCorruptions, 1);
                 if (Tiering::of(&self.core))
                     .may_log(Activity::Corruption, self.core.reactor().now())
                 {
@@ -149,7 +149,7 @@ impl Leadership {
     ) -> Result<T, RemoteError> {
         match get().await {
             Err(error) if error.kind() == Some(StoreErrorKind::Corrupt) => {
-                (self.core.metrics()).count(ShardCounter::RemoteErrors, 1);
+                (self.core.metrics()).count(Counter::RemoteErrors, 1);
                 if (Tiering::of(&self.core)).may_log(Activity::Read, self.core.reactor().now()) {
                     logging::warn!(%error, "repeating a corrupt download");
                 }
@@ -170,7 +170,7 @@ impl Leadership {
         );
         let range = u64::from(start)..u64::from(start) + size as u64;
         let bytes = self.store.get_range(&key, range).await?;
-        (core.metrics()).count(ShardCounter::RemoteDownloadedBytes, size as u64);
+        (core.metrics()).count(Counter::RemoteDownloadedBytes, size as u64);
         for chunk in chunks {
             let from = (chunk.position - start) as usize;
             let to = from + chunk.size as usize;
@@ -203,12 +203,12 @@ impl Leadership {
         let (code, counter) = match error.kind() {
             Some(StoreErrorKind::NotFound | StoreErrorKind::Corrupt) if !is_stale => (
                 Some(KafkaErrorCode::CORRUPT_MESSAGE),
-                ShardCounter::RemoteCorruptions,
+                Counter::RemoteCorruptions,
             ),
-            Some(StoreErrorKind::Unavailable) => (None, ShardCounter::RemoteErrors),
+            Some(StoreErrorKind::Unavailable) => (None, Counter::RemoteErrors),
             _ => (
                 Some(KafkaErrorCode::KAFKA_STORAGE_ERROR),
-                ShardCounter::RemoteErrors,
+                Counter::RemoteErrors,
             ),
         };
         core.metrics().count(counter, 1);

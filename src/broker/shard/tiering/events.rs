@@ -1,6 +1,6 @@
 //! How tiered storage follows the shard's settings, moves and shutdown.
 
-use ringlog_base::metrics::ShardGauge;
+use ringlog_base::metrics::Gauge;
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_settings::config::{RemoteSettings, Settings};
 
@@ -75,14 +75,14 @@ impl Feature for Tiering {
             memory_size += self.node.read_memory.used_size();
             let is_held = self.node.standing.copy_hold().is_some();
             core.metrics()
-                .set_gauge(ShardGauge::RemoteCopyHold, is_held.into());
+                .set_gauge(Gauge::RemoteCopyHold, is_held.into());
         }
         for (name, value) in [
-            (ShardGauge::RemoteSizeBytes, gauge(size)),
-            (ShardGauge::RemoteSegments, gauge(segment_count)),
-            (ShardGauge::RemoteCopyLagBytes, gauge(lag)),
-            (ShardGauge::RemoteFailingPartitions, failing_count),
-            (ShardGauge::RemoteReadMemoryBytes, gauge(memory_size)),
+            (Gauge::RemoteSizeBytes, gauge(size)),
+            (Gauge::RemoteSegments, gauge(segment_count)),
+            (Gauge::RemoteCopyLagBytes, gauge(lag)),
+            (Gauge::RemoteFailingPartitions, failing_count),
+            (Gauge::RemoteReadMemoryBytes, gauge(memory_size)),
         ] {
             core.metrics().set_gauge(name, value);
         }

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{Monotonic, Offset, ShardId};
 use ringlog_settings::config::RemoteSettings;
 use ringlog_storage::log::LogError;
@@ -284,7 +284,7 @@ impl Leadership {
             schedule.failure_count.get(),
         );
         schedule.retry_at.set(now + pause);
-        core.metrics().count(ShardCounter::RemoteErrors, 1);
+        core.metrics().count(Counter::RemoteErrors, 1);
         // These concern one partition and name its remedy, so no other failure may hide them.
         let is_own = matches!(
             error,

@@ -1,7 +1,7 @@
 //! The producer state with which a replica starts at its leader's local start offset. Without it,
 //! the replica would store a retry of an earlier batch twice when it becomes the leader.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::ProducerState;
 use ringlog_storage::remote::{PartitionKeys, RemoteError, Store, read_newest, read_producers};
@@ -24,7 +24,7 @@ pub(in crate::shard) async fn producers_at(
     let keys = PartitionKeys::new(&descriptor.directory, replica.partition().partition);
     let read = read(store, &keys, descriptor.generation, offset).await;
     read.inspect_err(|error| {
-        core.metrics().count(ShardCounter::RemoteErrors, 1);
+        core.metrics().count(Counter::RemoteErrors, 1);
         if Tiering::of(core).may_log(Activity::Read, core.reactor().now()) {
             logging::warn!(partition = %replica.log().partition(), %error,
                 "the replica cannot start until it has read its producer state from the store");

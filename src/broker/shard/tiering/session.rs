@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{LeaderEpoch, Monotonic, Offset};
 use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_machines::metadata::ConfigResource;
@@ -332,7 +332,7 @@ impl Leadership {
         };
         self.commit(raise).await?;
         let metrics = self.core.metrics();
-        metrics.count(ShardCounter::RemoteExpiredSegments, expired_count as u64);
+        metrics.count(Counter::RemoteExpiredSegments, expired_count as u64);
         (self.session.schedule.has_expired).update(|has| has || expired_count > 0);
         Ok(())
     }

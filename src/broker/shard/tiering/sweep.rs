@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{Monotonic, Timestamp, TopicId};
 use ringlog_storage::remote::deletion::{Deletion, Evidence, delete_topic};
 use ringlog_storage::remote::{RemoteError, Roster, Store, Term, catalog};
@@ -66,7 +66,7 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
                 }
             }
             Err(error) => {
-                core.metrics().count(ShardCounter::RemoteErrors, 1);
+                core.metrics().count(Counter::RemoteErrors, 1);
                 if Tiering::of(&core).may_log(Activity::Deletion, now) {
                     logging::warn!(%error, "failed to delete a deleted topic's objects; retrying");
                 }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::{ShardCounter, Work};
+use ringlog_base::metrics::{Counter, Work};
 use ringlog_base::types::{Monotonic, Offset};
 use ringlog_runtime::io::store::{Lane, StoreErrorKind};
 use ringlog_runtime::io::{SharedPermit, Task};
@@ -159,7 +159,7 @@ impl Leadership {
                 return Err(error.into());
             }
             self.policy()?;
-            core.metrics().count(ShardCounter::RemoteErrors, 1);
+            core.metrics().count(Counter::RemoteErrors, 1);
             if Tiering::of(core).may_log(Activity::Maintenance, now) {
                 logging::warn!(partition = %self.replica.log().partition(), %error,
                     "the store is unavailable; retrying a part of an upload");

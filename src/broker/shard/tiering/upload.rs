@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ringlog_base::batch::{
     BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, checksum, empty_batch,
 };
-use ringlog_base::metrics::{ShardCounter, Work};
+use ringlog_base::metrics::{Counter, Work};
 use ringlog_base::types::{Offset, Release};
 use ringlog_machines::partition::Isolation;
 use ringlog_storage::log::{LogError, ReadBatches, ReadRequest};
@@ -77,7 +77,7 @@ impl Leadership {
         committed.await?;
         (self.session.schedule.has_expired).update(|has| has || is_passed);
         let count = uploaded.iter().filter(|it| !it.is_placeholder()).count() as u64;
-        (self.core.metrics()).count(ShardCounter::RemoteCopiedSegments, count);
+        (self.core.metrics()).count(Counter::RemoteCopiedSegments, count);
         logging::debug!(partition = %self.replica.log().partition(), count,
             end = uploaded.last().map(|it| it.end_offset), "uploaded segments");
         outcome.map(|()| true)
@@ -240,7 +240,7 @@ impl Leadership {
         let core = Rc::clone(core);
         transfer.put(self.session.keys.part(id, part), chunks, move || {
             core.metrics()
-                .count(ShardCounter::RemoteCopiedBytes, size as u64);
+                .count(Counter::RemoteCopiedBytes, size as u64);
             drop(memory);
         });
         Ok(())

@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardGauge;
+use ringlog_base::metrics::Gauge;
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::write_txn_markers_request::WritableTxnMarker;
 use ringlog_base::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use ringlog_base::protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 use ringlog_machines::coordinator::transactions::{
     TransactionCall, TransactionCoordinator, TransactionLoader, TransactionRequest,
@@ -105,10 +105,10 @@ impl Feature for Transactions {
             });
         }
         let set = |name, value: usize| core.metrics().set_gauge(name, gauge(value));
-        set(ShardGauge::TransactionMemoryBytes, memory_size);
-        set(ShardGauge::TransactionalIds, id_count);
+        set(Gauge::TransactionMemoryBytes, memory_size);
+        set(Gauge::TransactionalIds, id_count);
         if core.reactor().shard().index() == 0 {
-            set(ShardGauge::TransactionMemoryLimitBytes, self.memory.limit());
+            set(Gauge::TransactionMemoryLimitBytes, self.memory.limit());
         }
     }
 

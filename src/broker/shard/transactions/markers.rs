@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use ringlog_base::batch::TransactionMarker;
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::write_txn_markers_request::{
+use ringlog_base::protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
-use ringlog_base::protocol::latest::write_txn_markers_response::WritableTxnMarkerResult;
-use ringlog_base::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use ringlog_base::protocol::messages::write_txn_markers_response::WritableTxnMarkerResult;
+use ringlog_base::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use ringlog_base::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
 use ringlog_clients::client::Backoff;
 use ringlog_machines::coordinator::transactions::{Decision, Partitions, TransactionResponse};

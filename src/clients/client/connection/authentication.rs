@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
 use ringlog_base::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use ringlog_base::protocol::{Api, StrBytes, encode_request_frame};
+use ringlog_base::protocol::{Api, StrBytes, encode_request};
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
 use ringlog_runtime::io::oneshot;
 use ringlog_runtime::io::sasl::{log_in, step_client};
@@ -203,7 +203,7 @@ impl Shared {
             }
             let correlation_id = state.next_correlation_id;
             let client_id = Some(self.client_id.as_str());
-            let frame = encode_request_frame(version, correlation_id, client_id, request)
+            let frame = encode_request(version, correlation_id, client_id, request)
                 .map_err(|error| ClientError::Invalid(Arc::from(error.to_string())))?;
             state.next_correlation_id = correlation_id.wrapping_add(1);
             let position = state.in_flight.len().saturating_sub(state.unwritten_count);

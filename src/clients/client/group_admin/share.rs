@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use ringlog_base::protocol::Api;
-use ringlog_base::protocol::latest::DescribeShareGroupOffsetsRequest;
-use ringlog_base::protocol::latest::describe_share_group_offsets_request as offsets_request;
 use ringlog_base::protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
-use ringlog_base::protocol::messages::delete_share_group_offsets_request as delete_request;
 use ringlog_base::protocol::messages::share_group_describe_response::Member;
 use ringlog_base::protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+    delete_share_group_offsets_request as delete_request,
+    describe_share_group_offsets_request as offsets_request,
 };
 use ringlog_base::types::{KafkaErrorCode, Offset, TopicPartition};
 

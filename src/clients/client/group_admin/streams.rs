@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringlog_base::protocol::Api;
-use ringlog_base::protocol::latest::StreamsGroupDescribeRequest;
-use ringlog_base::protocol::latest::streams_group_describe_response::{Assignment, DescribedGroup};
+use ringlog_base::protocol::messages::StreamsGroupDescribeRequest;
+use ringlog_base::protocol::messages::streams_group_describe_response::{
+    Assignment, DescribedGroup,
+};
 use ringlog_base::types::KafkaErrorCode;
 
 use super::describe::{GroupDescription, GroupMember, flatten};

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use ringlog_base::protocol::messages::ProduceRequest;
-use ringlog_base::protocol::{Api, Unencodable};
+use ringlog_base::protocol::{Api, EncodeError};
 use ringlog_base::types::{KafkaErrorCode, TopicId};
 use ringlog_runtime::io::Permit;
 
@@ -30,7 +30,7 @@ impl Shared {
         let encode = |correlation_id, client_id: &str| {
             parts
                 .encode(version, correlation_id, Some(client_id))
-                .map_err(Unencodable::from)
+                .map_err(EncodeError::from)
         };
         let retry = |error: ClientError| Verdict::Retry(error);
         let shared = Rc::clone(self);

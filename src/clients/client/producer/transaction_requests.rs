@@ -156,7 +156,7 @@ impl Transactions {
             .with_producer_id(id.into())
             .with_producer_epoch(epoch)
             .with_group_id(coordinator.group_id())
-            .with_generation_id(group.generation_id)
+            .with_generation_id_or_member_epoch(group.generation_id)
             .with_member_id(group.member_id.clone())
             .with_group_instance_id(group.instance_id.clone())
             .with_topics(offset_topics(offsets));

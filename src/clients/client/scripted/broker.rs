@@ -23,7 +23,8 @@ use ringlog_base::protocol::messages::produce_response::{
 };
 use ringlog_base::protocol::messages::*;
 use ringlog_base::protocol::{
-    Api, FRAME_PREFIX_SIZE, Header, Parsed, StrBytes, from_uuid, to_uuid, unknown_version_reply,
+    Api, FRAME_PREFIX_SIZE, Parsed, RequestHeader, StrBytes, from_uuid, to_uuid,
+    unknown_version_reply,
 };
 use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicId};
 use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
@@ -140,7 +141,7 @@ pub struct State {
 
 impl State {
     /// Serves the first requested partition. The logs start at offset 3.
-    fn list_offsets(&self, header: &Header, body: Bytes) -> ListOffsetsResponse {
+    fn list_offsets(&self, header: &RequestHeader, body: Bytes) -> ListOffsetsResponse {
         let request: ListOffsetsRequest = header.decode_request(body).unwrap();
         let is_end = request.topics[0].partitions[0].timestamp == -1;
         let offset = match request.isolation_level {
@@ -356,7 +357,8 @@ impl Broker {
     /// Returns the response to one request, which is empty if none is due. `None` closes the
     /// connection.
     async fn answer(&self, node: usize, frame: Bytes) -> Option<Bytes> {
-        let (header, body) = match Header::parse(frame).expect("a request that we can read") {
+        let (header, body) = match RequestHeader::parse(frame).expect("a request that we can read")
+        {
             Parsed::Request { header, body } => (header, body),
             _ => panic!("a version that nobody has"),
         };
@@ -426,7 +428,7 @@ impl Broker {
     }
 
     /// Accepts every topic. A throttled response accepts only the first.
-    fn create_topics(&self, header: &Header, body: Bytes) -> CreateTopicsResponse {
+    fn create_topics(&self, header: &RequestHeader, body: Bytes) -> CreateTopicsResponse {
         let request: CreateTopicsRequest = header.decode_request(body).unwrap();
         let names = request.topics.iter().map(|topic| topic.name.0.to_string());
         self.state.borrow_mut().creations.push(names.collect());
@@ -450,7 +452,7 @@ impl Broker {
     }
 
     /// Describes the requested topics, of which only one exists.
-    fn metadata(&self, header: &Header, body: Bytes) -> MetadataResponse {
+    fn metadata(&self, header: &RequestHeader, body: Bytes) -> MetadataResponse {
         let request: MetadataRequest = header.decode_request(body).unwrap();
         self.state.borrow_mut().metadata_count += 1;
         let names = request.topics.into_iter().flatten();
@@ -499,7 +501,7 @@ impl Broker {
             .with_partitions(partitions.collect())
     }
 
-    async fn produce(&self, node: usize, header: &Header, body: Bytes) -> Option<Bytes> {
+    async fn produce(&self, node: usize, header: &RequestHeader, body: Bytes) -> Option<Bytes> {
         let request: ProduceRequest = header.decode_request(body).unwrap();
         let is_held = |state: &State| state.is_holding || state.is_other_holding && node > 0;
         loop {
@@ -587,7 +589,7 @@ impl Broker {
         answers
     }
 
-    fn fetch(&self, header: &Header, body: Bytes) -> FetchResponse {
+    fn fetch(&self, header: &RequestHeader, body: Bytes) -> FetchResponse {
         let request: FetchRequest = header.decode_request(body).unwrap();
         let mut state = self.state.borrow_mut();
         let asked_id = from_uuid(request.topics[0].topic_id);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ringlog_base::protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use ringlog_base::protocol::{Api, Header, Parsed, StrBytes};
+use ringlog_base::protocol::{Api, Parsed, RequestHeader, StrBytes};
 use ringlog_base::types::Monotonic;
 use ringlog_settings::config::SecurityProperties;
 use ringlog_settings::security::sasl::{SaslServer, ServerExchange, Step};
@@ -53,7 +53,7 @@ impl Session {
         frame: Bytes,
         now: Monotonic,
     ) -> Option<Bytes> {
-        let Ok(Parsed::Request { header, body }) = Header::parse(frame) else {
+        let Ok(Parsed::Request { header, body }) = RequestHeader::parse(frame) else {
             panic!("an unreadable request");
         };
         match header.api_key {

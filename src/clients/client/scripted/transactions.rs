@@ -11,8 +11,8 @@ use ringlog_base::protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use ringlog_base::protocol::messages::*;
-use ringlog_base::protocol::{Api, Header, api_versions_response};
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_base::protocol::{Api, RequestHeader, api_versions_response};
+use ringlog_base::types::{KafkaErrorCode, Release};
 
 const PRODUCER_ID: i64 = 78;
 
@@ -31,7 +31,7 @@ pub struct Coordinators {
 
 impl Coordinators {
     pub fn api_versions(&self, version: i16) -> ApiVersionsResponse {
-        let mut response = api_versions_response(version, 0);
+        let mut response = api_versions_response(version, 0, Release::CURRENT);
         for feature in &mut response.finalized_features {
             if feature.name.as_str() == "transaction.version" {
                 feature.max_version_level = self.version.unwrap_or(feature.max_version_level);
@@ -57,7 +57,7 @@ impl Coordinators {
         self.handle(Api::Produce, format!("produce v{version}"))
     }
 
-    pub fn respond(&mut self, header: &Header, body: Bytes) -> Option<Bytes> {
+    pub fn respond(&mut self, header: &RequestHeader, body: Bytes) -> Option<Bytes> {
         let (api, version) = (header.api_key, header.api_version);
         let response = match api {
             Api::FindCoordinator => {

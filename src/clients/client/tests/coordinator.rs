@@ -12,8 +12,8 @@ use ringlog_base::protocol::messages::offset_fetch_response::{
     OffsetFetchResponsePartition, OffsetFetchResponseTopic,
 };
 use ringlog_base::protocol::messages::*;
-use ringlog_base::protocol::{Api, Header, Parsed, StrBytes, api_versions_response};
-use ringlog_base::types::{KafkaErrorCode, TopicPartition};
+use ringlog_base::protocol::{Api, Parsed, RequestHeader, StrBytes, api_versions_response};
+use ringlog_base::types::{KafkaErrorCode, Release, TopicPartition};
 use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 use ringlog_runtime::io::{Accepted, Reactor};
 
@@ -34,7 +34,7 @@ struct Script {
 
 impl Script {
     fn respond(&mut self, node: i32, frame: Bytes) -> Option<Bytes> {
-        let Ok(Parsed::Request { header, body }) = Header::parse(frame) else {
+        let Ok(Parsed::Request { header, body }) = RequestHeader::parse(frame) else {
             panic!("an unreadable request");
         };
         let response = match header.api_key {
@@ -80,7 +80,7 @@ impl Script {
 }
 
 fn old_versions(version: i16) -> ApiVersionsResponse {
-    let mut response = api_versions_response(version, 0);
+    let mut response = api_versions_response(version, 0, Release::CURRENT);
     let apis = &mut response.api_keys;
     apis.retain(|api| api.api_key != Api::ConsumerGroupDescribe.code());
     for api in apis {

@@ -25,6 +25,9 @@ const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 /// The number of partitions in one DescribeProducers request, at most.
 const PARTITIONS_PER_REQUEST_MAX: usize = 500;
 
+/// Version 2 states the transaction's protocol version, which only its coordinator knows.
+const MARKERS_VERSION_MAX: i16 = 1;
+
 /// A transaction that has records but no marker in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -228,7 +231,7 @@ impl Admin {
         let code = self.change(|| async move {
             let leader = leader_of(&self.client.view(), topic, partition)?;
             let connection = self.client.connection(leader).await?;
-            let version = connection.version_of::<WriteTxnMarkersRequest>(i16::MAX)?;
+            let version = connection.version_of::<WriteTxnMarkersRequest>(MARKERS_VERSION_MAX)?;
             let markers = connection.call(version, request).await?.markers;
             let topics = markers.into_iter().flat_map(|marker| marker.topics);
             let result = topics.flat_map(|topic| topic.partitions).next();

@@ -2,7 +2,7 @@
 
 use std::io::{Result, Write};
 
-use ringlog_base::metrics::RequestStage;
+use ringlog_base::metrics::Stage;
 use ringlog_base::types::NodeId;
 use ringlog_broker::profile::{Activity, ApiProfile, Cause, Profile, SlowRequest, format_us};
 
@@ -251,7 +251,7 @@ fn write_stages(out: &mut impl Write, api: &ApiProfile) -> Result<()> {
     let share =
         |part: u64, whole: u64| format!("{:.0}%", 100.0 * part as f64 / whole.max(1) as f64);
     let stages = api.waits.iter().chain(&api.stages);
-    let stages = stages.filter(|it| it.stage != RequestStage::WaitRecords.name());
+    let stages = stages.filter(|it| it.stage != Stage::WaitRecords.name());
     let rows = stages.map(|total| {
         let in_tail = api
             .full_tail()

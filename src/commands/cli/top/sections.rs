@@ -1,7 +1,7 @@
 //! The tables and totals of one response.
 
 use ringlog_base::metrics::{
-    ACTIVITY_INTERVAL, Activity, RequestStage, ShardActivity, StageActivity, TOTAL_STAGE, Traffic,
+    ACTIVITY_INTERVAL, Activity, ShardActivity, Stage, StageActivity, TOTAL_STAGE, Traffic,
 };
 use ringlog_base::protocol::Api;
 
@@ -131,7 +131,7 @@ impl Section {
 
 /// Excludes the wait that a consumer asks for, which would always come first.
 fn is_delay(stage: &StageActivity) -> bool {
-    let includes_wait = [TOTAL_STAGE, RequestStage::WaitRecords.name()].contains(&&*stage.stage);
+    let includes_wait = [TOTAL_STAGE, Stage::WaitRecords.name()].contains(&&*stage.stage);
     stage.api == Api::Produce.name() || (stage.api == Api::Fetch.name() && !includes_wait)
 }
 

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use plotters::style::RGBColor;
 use plotters::style::text_anchor::HPos;
-use ringlog_base::metrics::RequestStage;
+use ringlog_base::metrics::Stage;
 use ringlog_broker::profile::{CAUSE_COLOURS, STAGE_COLOURS, StageTime};
 
 use super::axis::Axis;
@@ -39,7 +39,7 @@ impl StackedBar {
 
     /// Like [`StackedBar::of_stages`], without a fetch's wait for records, which is no delay.
     pub fn of_delay(label: String, stages: &[StageTime]) -> StackedBar {
-        let stages = (stages.iter()).filter(|it| it.stage != RequestStage::WaitRecords.name());
+        let stages = (stages.iter()).filter(|it| it.stage != Stage::WaitRecords.name());
         StackedBar::of_stages(label, stages.map(|it| (it.stage.as_str(), it.us as f64)))
     }
 

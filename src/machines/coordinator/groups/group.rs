@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use ringlog_base::protocol::StrBytes;
 use ringlog_base::protocol::consumer_protocol::PROTOCOL_TYPE;
-use ringlog_base::protocol::latest::OffsetCommitRequest;
-use ringlog_base::protocol::messages::GroupId;
 use ringlog_base::protocol::messages::list_groups_response::ListedGroup;
+use ringlog_base::protocol::messages::{GroupId, OffsetCommitRequest};
 use ringlog_base::types::{KafkaErrorCode, TopicId};
 
 use super::classic::{ClassicGroup, State};

@@ -1,18 +1,19 @@
 //! OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete for one group.
 
-use ringlog_base::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
-use ringlog_base::protocol::latest::offset_commit_response::{
+use ringlog_base::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use ringlog_base::protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use ringlog_base::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
-use ringlog_base::protocol::latest::offset_fetch_response::{
-    OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
-};
-use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
 use ringlog_base::protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use ringlog_base::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::messages::offset_fetch_response::{
+    OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
+};
+use ringlog_base::protocol::messages::{
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, TopicName,
+};
 use ringlog_base::protocol::{from_uuid, to_uuid};
 use ringlog_base::types::{KafkaErrorCode, ProducerId, TopicId};
 

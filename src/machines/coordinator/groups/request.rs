@@ -6,19 +6,16 @@ use std::sync::Arc;
 
 use ringlog_base::batch::TransactionMarker;
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
-use ringlog_base::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
-use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
-use ringlog_base::protocol::latest::{
-    StreamsGroupHeartbeatRequest, streams_group_describe_response,
-};
 use ringlog_base::protocol::messages::list_groups_response::ListedGroup;
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use ringlog_base::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
-    OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest,
-    ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
-    consumer_group_describe_response, describe_groups_response, share_group_describe_response,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, StreamsGroupHeartbeatRequest,
+    SyncGroupRequest, SyncGroupResponse, consumer_group_describe_response,
+    describe_groups_response, share_group_describe_response, streams_group_describe_response,
 };
 use ringlog_base::protocol::mirror::{MirroredOffset, UncopiedOffset};
 use ringlog_base::types::{

@@ -1,8 +1,9 @@
 //! Converts between the share coordinator's calls and the five share-state APIs, in both roles.
 
 use kafka_protocol::protocol::Request;
-use ringlog_base::protocol::latest::{self, write_share_group_state_request};
-use ringlog_base::protocol::messages::{self, read_share_group_state_response};
+use ringlog_base::protocol::messages::{
+    self, read_share_group_state_response, write_share_group_state_request,
+};
 use ringlog_base::protocol::{StrBytes, from_uuid, to_uuid};
 use ringlog_base::types::{KafkaErrorCode, PartitionIndex, TopicId};
 
@@ -158,7 +159,7 @@ state_api! {
 }
 
 state_api! {
-    latest::WriteShareGroupStateRequest,
+    messages::WriteShareGroupStateRequest,
     write_share_group_state_request::WriteStateData,
     write_share_group_state_response::WriteStateResult,
     call: |data| ShareStateCall::Write(ShareState {
@@ -188,7 +189,7 @@ state_api! {
 }
 
 state_api! {
-    latest::ReadShareGroupStateSummaryRequest,
+    messages::ReadShareGroupStateSummaryRequest,
     read_share_group_state_summary_request::ReadStateSummaryData,
     read_share_group_state_summary_response::ReadStateSummaryResult,
     call: |data| ShareStateCall::Summarize,

@@ -1,6 +1,6 @@
 //! Limits the background bytes that are in flight to a disk.
 
-use ringlog_base::metrics::{Distribution, ShardGauge};
+use ringlog_base::metrics::{Distribution, Gauge};
 
 use super::{Disk, IoClass};
 use crate::io::{Permit, SharedPermit};
@@ -24,7 +24,7 @@ impl Disk {
             return None;
         }
         let asked = self.reactor.now();
-        self.metrics.adjust_gauge(ShardGauge::BackgroundWaiting, 1);
+        self.metrics.adjust_gauge(Gauge::BackgroundWaiting, 1);
         let permit = match is_own {
             true => Some(self.background.acquire(size).await),
             false => None,
@@ -33,7 +33,7 @@ impl Disk {
             Some(shared) => Some(shared.acquire(size.min(self.background.capacity())).await),
             None => None,
         };
-        self.metrics.adjust_gauge(ShardGauge::BackgroundWaiting, -1);
+        self.metrics.adjust_gauge(Gauge::BackgroundWaiting, -1);
         let waited = self.reactor.now().since(asked);
         self.metrics
             .record_time(Distribution::BackgroundWaitTime, waited);

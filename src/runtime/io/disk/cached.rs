@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
-use ringlog_base::metrics::{Distribution, ShardCounter};
+use ringlog_base::metrics::{Counter, Distribution};
 
 use super::{Disk, File, FileSide, IoClass};
 use crate::io::reactor::Side;
@@ -110,9 +110,9 @@ impl CachedFile {
             (self.disk).operation(IoClass::Background, size, Distribution::DiskReadTime);
         let loaded = self.disk.measure(operation, loading).await;
         let metrics = &self.disk.metrics;
-        metrics.count_one(ShardCounter::DiskReads);
+        metrics.count_one(Counter::DiskReads);
         let (read_size, inspected) = loaded?;
-        metrics.count(ShardCounter::DiskReadBytes, read_size as u64);
+        metrics.count(Counter::DiskReadBytes, read_size as u64);
         Ok(inspected)
     }
 

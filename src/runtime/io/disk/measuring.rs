@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Result;
 
-use ringlog_base::metrics::{Distribution, Event, EventKind, ShardCounter, ShardGauge, Work};
+use ringlog_base::metrics::{Counter, Distribution, Event, EventKind, Gauge, Work};
 
 use super::{Disk, IoClass};
 
@@ -56,11 +56,11 @@ impl Disk {
     ) -> Result<T> {
         let Operation { size, time, .. } = operation;
         let (depth, amount) = match operation.class {
-            IoClass::Commit => (ShardGauge::CommitDepth, 1),
-            IoClass::Background => (ShardGauge::BackgroundDepthBytes, size as i64),
+            IoClass::Commit => (Gauge::CommitDepth, 1),
+            IoClass::Background => (Gauge::BackgroundDepthBytes, size as i64),
         };
         if time == Distribution::DiskFlushTime {
-            self.metrics.count_one(ShardCounter::DiskFlushes);
+            self.metrics.count_one(Counter::DiskFlushes);
         }
         let submitted = self.reactor.now();
         self.metrics.adjust_gauge(depth, amount);
@@ -80,7 +80,7 @@ impl Disk {
             ..Event::new(kind, operation.work, submitted..now)
         });
         if result.is_err() {
-            self.metrics.count_one(ShardCounter::DiskErrors);
+            self.metrics.count_one(Counter::DiskErrors);
         } else if size > 0 {
             self.meter.record(time, size, now.since(submitted));
         }

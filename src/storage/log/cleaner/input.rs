@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use ringlog_base::batch::{BatchHeader, Codec, HEADER_SIZE};
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_formats::log_state::BatchDigest;
 use ringlog_runtime::io::{File, IoClass};
 
@@ -122,9 +122,7 @@ impl<'a> Input<'a> {
         if self.buffer.len() < size {
             return Err(self.corrupt(position, "the file is shorter than expected"));
         }
-        self.job
-            .throttle(ShardCounter::CleanerReadBytes, size)
-            .await
+        self.job.throttle(Counter::CleanerReadBytes, size).await
     }
 }
 

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{Monotonic, Offset, Timestamp};
 use ringlog_settings::config::{CleanerConfig, CompactionConfig};
 
@@ -81,11 +81,7 @@ impl<'a> Job<'a> {
     }
 
     /// Counts `size` bytes of I/O, and waits until the rate limit allows more.
-    pub(super) async fn throttle(
-        &self,
-        counter: ShardCounter,
-        size: usize,
-    ) -> Result<(), LogError> {
+    pub(super) async fn throttle(&self, counter: Counter, size: usize) -> Result<(), LogError> {
         let reactor = &self.log.reactor;
         self.log.directory.metrics().count(counter, size as u64);
         self.debt.update(|debt| debt + size as f64);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck, empty_batch};
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::{AbortedTransaction, BatchDigest, SegmentManifest};
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
@@ -192,9 +192,7 @@ impl<'a> Output<'a> {
         written.map_err(|error| LogError::io(path, error))?;
         self.written_size += size as u64;
         self.pending.clear();
-        self.job
-            .throttle(ShardCounter::CleanerWrittenBytes, size)
-            .await
+        self.job.throttle(Counter::CleanerWrittenBytes, size).await
     }
 
     /// Completes the files and makes them durable. The key map ended at `map_end`.

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::batch::Decompressor;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{BatchDigest, SegmentManifest};
 
@@ -245,11 +245,9 @@ impl<'a> Pass<'a> {
             // An interrupted pass resumes even if it has lowered the dirty ratio.
             log.cleaner.wanted_end.update(|end| end.max(plan.dirty_end));
             let metrics = log.directory.metrics();
-            metrics.count(ShardCounter::CleanerRemovedRecords, removed_count);
+            metrics.count(Counter::CleanerRemovedRecords, removed_count);
         }
-        log.directory
-            .metrics()
-            .count(ShardCounter::CleanerPasses, 1);
+        log.directory.metrics().count(Counter::CleanerPasses, 1);
         Ok(Some(report))
     }
 

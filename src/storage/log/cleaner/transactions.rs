@@ -8,7 +8,7 @@ use ringlog_base::batch::{
     BatchError, BatchHeader, BatchIter, BatchView, ControlRecord, CrcCheck, Decompressor,
     RecordIter,
 };
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{Offset, ProducerId};
 
 use super::job::Job;
@@ -64,8 +64,7 @@ impl Transactions {
                 }
             }
             offset = read.next_offset;
-            job.throttle(ShardCounter::CleanerReadBytes, read.size)
-                .await?;
+            job.throttle(Counter::CleanerReadBytes, read.size).await?;
             job.log.reactor.yield_now().await;
         }
         Ok(Transactions {

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::BatchDigest;
 use ringlog_runtime::io::{File, IoClass};
@@ -351,9 +351,9 @@ async fn read(
 
 fn count(log: &LogInner, walk: &mut Walk, from: u64) {
     let metrics = log.directory.metrics();
-    metrics.count(ShardCounter::VerifiedBytes, walk.position - from);
+    metrics.count(Counter::VerifiedBytes, walk.position - from);
     metrics.count(
-        ShardCounter::VerifiedBatches,
+        Counter::VerifiedBatches,
         std::mem::take(&mut walk.sound_count),
     );
 }

@@ -1,6 +1,6 @@
 //! Blocks that are allocated ahead of large writes.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 
 use super::space::{MIB, SETTLE, leave_free, open_managed, recovered_end, segments_of};
 use super::*;
@@ -59,12 +59,8 @@ fn large_writes_stop_extending_their_file() {
         let before = directory.metrics().snapshot();
         append_large(&reactor, &log, 40).await;
         let after = directory.metrics().snapshot();
-        assert!(
-            after.counter(ShardCounter::DiskWrites)
-                >= before.counter(ShardCounter::DiskWrites) + 40
-        );
-        let [before, after] =
-            [before, after].map(|it| it.counter(ShardCounter::DiskExtendingWrites));
+        assert!(after.counter(Counter::DiskWrites) >= before.counter(Counter::DiskWrites) + 40);
+        let [before, after] = [before, after].map(|it| it.counter(Counter::DiskExtendingWrites));
         assert!(before > 0);
         assert_eq!(after, before);
         assert!(ahead(&log) <= log.size_in_bytes() * 5 / 4);

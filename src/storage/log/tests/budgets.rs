@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{LeasePool, ShardId};
 use ringlog_settings::config::SharedBudget;
 
@@ -146,7 +146,7 @@ fn readers_of_many_logs_do_not_drop_each_others_read_ahead() {
             logs.push(log);
         }
         let metrics = directory.metrics();
-        let read_size = || metrics.snapshot().counter(ShardCounter::DiskReadBytes) as usize;
+        let read_size = || metrics.snapshot().counter(Counter::DiskReadBytes) as usize;
         let before = read_size();
         for offset in 0..BATCH_COUNT as Offset {
             for log in &logs {

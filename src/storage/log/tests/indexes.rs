@@ -1,7 +1,7 @@
 //! Corrupt indexes of sealed segments never hide a record from a reader, or let retention delete
 //! it.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_runtime::io::sim::Simulation;
 
 use super::*;
@@ -99,7 +99,7 @@ fn check(sim: &Simulation, first: Timestamp, what: &str) -> u64 {
         directory
             .metrics()
             .snapshot()
-            .counter(ShardCounter::CorruptBatches)
+            .counter(Counter::CorruptBatches)
     })
 }
 

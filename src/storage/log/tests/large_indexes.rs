@@ -1,6 +1,6 @@
 //! Indexes of several blocks, of which only the last stays in memory.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_runtime::io::sim::Simulation;
 
 use super::*;
@@ -42,7 +42,7 @@ async fn assert_found(log: &Log, offset: Offset) {
     assert_eq!(found.unwrap().map(|it| it.offset), Some(offset));
 }
 
-fn counter(directory: &LogDirectory, counter: ShardCounter) -> u64 {
+fn counter(directory: &LogDirectory, counter: Counter) -> u64 {
     directory.metrics().snapshot().counter(counter)
 }
 
@@ -113,7 +113,7 @@ fn every_record_is_found_after_checkpoints_rolls_truncations_and_crashes() {
                         assert_found(&log, offset).await;
                     }
                 }
-                assert_eq!(counter(&directory, ShardCounter::CorruptBatches), 0);
+                assert_eq!(counter(&directory, Counter::CorruptBatches), 0);
                 match below(3) {
                     0 => log.stop().await.unwrap(),
                     // The crash may interrupt the sealing.
@@ -150,7 +150,7 @@ fn memory_and_reads_do_not_grow_with_the_index() {
     run(&sim, |reactor| async move {
         let (directory, log) = open(&reactor, config(COUNT)).await;
         assert!(entries_in_memory(&log) <= BLOCK_LENGTH);
-        let read_size = || counter(&directory, ShardCounter::DiskReadBytes);
+        let read_size = || counter(&directory, Counter::DiskReadBytes);
         assert!(read_size() < 64 << 10, "{}", read_size());
         for offset in [7_777, COUNT as Offset + 7_777] {
             let before = read_size();
@@ -180,7 +180,7 @@ fn a_corrupt_block_is_noticed_and_costs_nobody_a_record() {
                 for offset in (base_offset..base_offset + 4_999).step_by(251) {
                     assert_found(&log, offset).await;
                 }
-                assert_eq!(counter(&directory, ShardCounter::CorruptBatches), 1);
+                assert_eq!(counter(&directory, Counter::CorruptBatches), 1);
                 append_small(&log, 10).await;
                 crate::log::stop::end_rolls(&log.inner).await.unwrap();
                 assert_found(&log, base_offset + 2_600).await;
@@ -221,7 +221,7 @@ fn an_index_that_is_removed_while_its_segment_is_active_is_rebuilt_at_startup() 
         let (directory, log) = open(&reactor, config(9_000)).await;
         checkpoint::advance(&log.inner).await.unwrap();
         assert_found(&log, 1_500).await;
-        assert_eq!(counter(&directory, ShardCounter::CorruptBatches), 0);
+        assert_eq!(counter(&directory, Counter::CorruptBatches), 0);
     });
 }
 

@@ -1,5 +1,5 @@
 use ringlog_base::batch::Codec;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 
 use super::*;
 
@@ -18,12 +18,7 @@ fn a_reader_that_comes_back_finds_its_next_bytes_read() {
     run(&simulation(41), |reactor| async move {
         let (directory, log) = open(&reactor, one_segment()).await;
         append(&reactor, &log, 8 * SIZE_MAX / VALUE.len()).await;
-        let reads = || {
-            directory
-                .metrics()
-                .snapshot()
-                .counter(ShardCounter::DiskReads)
-        };
+        let reads = || directory.metrics().snapshot().counter(Counter::DiskReads);
         let before = reads();
         let mut offset = 0;
         for expected in [1, 3, 4] {

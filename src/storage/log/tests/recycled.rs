@@ -1,7 +1,7 @@
 //! Recovery of the recycled files that a crash of release 0.5.0 or earlier leaves.
 
 use ringlog_base::batch::CRC_START;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 
 use super::journal::fixture::{acknowledged, start};
 use super::torn_sectors::{contents, replicate, split_at, stored, torn};
@@ -205,7 +205,7 @@ fn values_that_look_like_headers_do_not_delay_startup() {
         let read = directory
             .metrics()
             .snapshot()
-            .counter(ShardCounter::DiskReadBytes);
+            .counter(Counter::DiskReadBytes);
         assert!(read < 16 << 20, "{read} bytes");
     });
 }
@@ -227,8 +227,8 @@ fn most_of_a_large_recycled_file_is_neither_read_nor_zeroed() {
     run(&sim, |reactor| async move {
         let (directory, log) = open(&reactor, config()).await;
         let counters = directory.metrics().snapshot();
-        assert!(counters.counter(ShardCounter::DiskReadBytes) < 40 << 20);
-        assert!(counters.counter(ShardCounter::DiskWrittenBytes) < 1 << 20);
+        assert!(counters.counter(Counter::DiskReadBytes) < 40 << 20);
+        assert!(counters.counter(Counter::DiskWrittenBytes) < 1 << 20);
         assert!(contents(&log).await == new);
     });
 }

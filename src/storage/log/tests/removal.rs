@@ -1,6 +1,6 @@
 //! The files of deleted segments.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_runtime::io::sim::DiskFault;
 
 use super::*;
@@ -153,10 +153,7 @@ fn remove_files(count: u32, interval: Duration, step_size_max: u64) -> (usize, u
         reactor.sleep(10 * DELAY).await;
         assert_eq!(files(&reactor, ".deleted").await, [""; 0]);
         let snapshot = directory.metrics().snapshot();
-        (
-            left_count,
-            snapshot.counter(ShardCounter::HurriedRemovalBytes),
-        )
+        (left_count, snapshot.counter(Counter::HurriedRemovalBytes))
     })
 }
 

@@ -1,7 +1,7 @@
 //! The direct reads of Fetch responses: reading ahead, and reading deleted segments.
 
 use ringlog_base::batch::{BatchIter, CrcCheck};
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 
 use super::*;
 
@@ -16,7 +16,7 @@ fn one_segment() -> LogConfig {
 
 fn disk_read_size(directory: &LogDirectory) -> usize {
     let snapshot = directory.metrics().snapshot();
-    snapshot.counter(ShardCounter::DiskReadBytes) as usize
+    snapshot.counter(Counter::DiskReadBytes) as usize
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_runtime::io::sim::{DiskFault, DiskLimits};
 
 use super::*;
@@ -95,12 +95,7 @@ fn who_needs_a_flush_does_not_wait_for_all_that_others_have_written_without_one(
             ..LogConfig::default()
         };
         let log = open_log(&directory, "t", config).await;
-        let flushes = || {
-            directory
-                .metrics()
-                .snapshot()
-                .counter(ShardCounter::DiskFlushes)
-        };
+        let flushes = || directory.metrics().snapshot().counter(Counter::DiskFlushes);
         let before = flushes();
         for _ in 0..64 {
             append_sized(&reactor, &log, (1 << 20) - 100);

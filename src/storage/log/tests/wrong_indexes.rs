@@ -1,6 +1,6 @@
 //! Indexes whose entries are in order, but disagree with the batches or end too early.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_settings::config::CompactionConfig;
 
 use super::compaction::fixture::{CLEANER, EAGER, clean_with, seal};
@@ -68,7 +68,7 @@ fn shift_positions(index: &mut [u8], shift: u32) {
 
 fn corruption_count(directory: &LogDirectory) -> u64 {
     let snapshot = directory.metrics().snapshot();
-    snapshot.counter(ShardCounter::CorruptBatches)
+    snapshot.counter(Counter::CorruptBatches)
 }
 
 #[test]

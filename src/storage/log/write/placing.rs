@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_formats::log_state::journal::Ring;
 
 use super::writer;
@@ -36,10 +36,10 @@ pub(super) fn journal(log: &Rc<LogInner>, core: &Core, bytes: Range<u64>) -> Res
     for batch in core.tail.batches_in(bytes) {
         let had_space = journal.record(log, ring, [&batch.head, &batch.body], batch.run())?;
         let counter = if had_space {
-            ShardCounter::JournalBytes
+            Counter::JournalBytes
         } else {
             log.schedule(|it| it.bypass_journal(batch.run().to.bytes));
-            ShardCounter::JournalOverflowBytes
+            Counter::JournalOverflowBytes
         };
         log.directory.metrics().count(counter, batch.size() as u64);
     }

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog_base::metrics::{ShardCounter, Work};
+use ringlog_base::metrics::{Counter, Work};
 use ringlog_base::types::Timestamp;
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
 
@@ -69,9 +69,7 @@ pub(in crate::log) fn roll(
     let segment = Segment::new(base_offset, now);
     (log.core.borrow_mut().segments).insert(base_offset, Rc::clone(&segment));
     let durable_target = log.ends().appended.bytes;
-    log.directory
-        .metrics()
-        .count_one(ShardCounter::SegmentsRolled);
+    log.directory.metrics().count_one(Counter::SegmentsRolled);
     if log.write_state().is_syncing() {
         log.directory.reached(Landmark::RollDuringFlush);
     }

@@ -42,12 +42,13 @@ pub(super) fn unregister(wire: &mut Wire, _: &Topic) -> i32 {
 }
 
 pub(super) fn unregister_controller(wire: &mut Wire, _: &Topic) -> i32 {
-    let request = crate::latest::UnregisterControllerRequest::default().with_controller_id(7);
+    let request =
+        kafka_protocol::messages::UnregisterControllerRequest::default().with_controller_id(7);
     wire.call(0, &request).error_code.into()
 }
 
 pub(super) fn add_voter(wire: &mut Wire, _: &Topic) -> i32 {
-    let request = crate::latest::AddRaftVoterRequest::default();
+    let request = kafka_protocol::messages::AddRaftVoterRequest::default();
     wire.call(1, &request).error_code.into()
 }
 

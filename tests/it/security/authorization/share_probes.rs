@@ -7,15 +7,15 @@ use kafka_protocol::protocol::Message;
 use crate::cluster_harness::wait_for;
 use crate::config::apis::{SET, alter};
 use crate::groups::coordinator::group;
-use crate::latest::{
+use crate::share::state::State;
+use crate::topics::{Topic, text, topic_name};
+use crate::wire::Wire;
+use kafka_protocol::messages::{
     ReadShareGroupStateSummaryRequest, ShareAcknowledgeRequest, ShareFetchRequest,
     WriteShareGroupStateRequest, describe_share_group_offsets_request,
     describe_share_group_offsets_response, read_share_group_state_summary_request,
     share_acknowledge_request, share_fetch_request, write_share_group_state_request,
 };
-use crate::share::state::State;
-use crate::topics::{Topic, text, topic_name};
-use crate::wire::Wire;
 
 const EMPTY: &str = "queue";
 const BUSY: &str = "workers";

@@ -3,9 +3,9 @@
 use super::probes::delete_if_present;
 use crate::groups::coordinator::group;
 use crate::groups::streams::{described, details, join};
-use crate::latest::StreamsGroupTopologyDescriptionUpdateRequest;
 use crate::topics::Topic;
 use crate::wire::Wire;
+use kafka_protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
 
 pub(super) fn prepare(wire: &mut Wire) {
     assert_eq!(wire.call(1, &join("m", 0)).error_code, 0);

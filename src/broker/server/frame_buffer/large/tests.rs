@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use ringlog_base::protocol::messages::ProduceRequest;
 use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ringlog_base::protocol::{Header, Parsed, StrBytes, encode_request_frame, to_uuid};
+use ringlog_base::protocol::{Parsed, RequestHeader, StrBytes, encode_request, to_uuid};
 use ringlog_runtime::io::WRITE_UNIT;
 use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
@@ -31,7 +31,7 @@ fn request(version: i16, topics: &[Vec<usize>], tag_size: usize) -> Bytes {
         topic.with_partition_data(sizes.iter().zip(0..).map(partition).collect())
     });
     let request = ProduceRequest::default().with_topic_data(topics.collect());
-    encode_request_frame(version, 1, Some("client"), &request).unwrap()
+    encode_request(version, 1, Some("client"), &request).unwrap()
 }
 
 /// Sends the frames in chunks of any size, and returns them as they are received.
@@ -79,8 +79,8 @@ fn receive(frames: &[Bytes]) -> Vec<Frame> {
     })
 }
 
-fn decode(frame: Frame) -> Option<(Header, ProduceRequest)> {
-    let Parsed::Request { header, body } = Header::parse(frame.bytes).ok()? else {
+fn decode(frame: Frame) -> Option<(RequestHeader, ProduceRequest)> {
+    let Parsed::Request { header, body } = RequestHeader::parse(frame.bytes).ok()? else {
         return None;
     };
     let mut request: ProduceRequest = header.decode_request(body).ok()?;

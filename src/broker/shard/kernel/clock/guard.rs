@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardGauge;
+use ringlog_base::metrics::Gauge;
 use ringlog_base::types::{ClockReading, Monotonic, ShardId, Timestamp, date_time_text};
 use ringlog_control::quorum::VoterClocks;
 use ringlog_settings::config::Settings;
@@ -97,7 +97,7 @@ impl Core {
                 Verdict::Ahead { .. } | Verdict::Jumped { .. }
             );
         self.metrics
-            .set_gauge(ShardGauge::ClockDeletionPaused, i64::from(is_paused));
+            .set_gauge(Gauge::ClockDeletionPaused, i64::from(is_paused));
     }
 
     pub(super) fn restore_clock(&self, saved: SavedClock) {

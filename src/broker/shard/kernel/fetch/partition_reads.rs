@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
-use ringlog_base::metrics::{ShardCounter, TrafficCounter};
+use ringlog_base::metrics::{Counter, TrafficCounter};
 use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 use ringlog_machines::partition::Isolation;
 use ringlog_runtime::io::{Notify, Task};
@@ -96,7 +96,7 @@ pub(in crate::shard) fn start(
 ) {
     if query.disk_reads != DiskReads::Planned {
         core.metrics
-            .count(ShardCounter::FetchPartitionReads, query.items.len() as u64);
+            .count(Counter::FetchPartitionReads, query.items.len() as u64);
     }
     let mut fetch = Fetch::new(core, &query, watcher);
     let started: Vec<Started> = query.items.iter().map(|it| fetch.read(it)).collect();
@@ -570,11 +570,11 @@ impl Target {
     }
 }
 
-fn counter(source: ReadSource) -> ShardCounter {
+fn counter(source: ReadSource) -> Counter {
     match source {
-        ReadSource::Memory => ShardCounter::FetchedBytesMemory,
-        ReadSource::Disk => ShardCounter::FetchedBytesDirect,
-        ReadSource::Remote => ShardCounter::FetchedBytesRemote,
+        ReadSource::Memory => Counter::FetchedBytesMemory,
+        ReadSource::Disk => Counter::FetchedBytesDirect,
+        ReadSource::Remote => Counter::FetchedBytesRemote,
     }
 }
 

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringlog_base::metrics::{ShardCounter, ShardGauge, ShardMetrics};
+use ringlog_base::metrics::{Counter, Gauge, ShardMetrics};
 use ringlog_base::types::{Lease, Monotonic, ShardId};
 use ringlog_machines::fetch_session::SessionCache;
 use ringlog_runtime::io::{Notify, Reactor};
@@ -75,19 +75,16 @@ impl Fetches {
     }
 
     pub(in crate::shard) fn set_gauges(&self, metrics: &ShardMetrics) {
-        metrics.set_gauge(ShardGauge::ParkedFetches, gauge(self.waits.borrow().len()));
+        metrics.set_gauge(Gauge::ParkedFetches, gauge(self.waits.borrow().len()));
         let (mut session_count, mut partition_count) = (0, 0);
         for sessions in [&self.consumer_sessions, &self.follower_sessions] {
             let mut sessions = sessions.borrow_mut();
-            metrics.count(
-                ShardCounter::FetchSessionEvictions,
-                sessions.take_evictions(),
-            );
+            metrics.count(Counter::FetchSessionEvictions, sessions.take_evictions());
             session_count += sessions.session_count();
             partition_count += sessions.partition_count();
         }
-        metrics.set_gauge(ShardGauge::FetchSessions, gauge(session_count));
-        metrics.set_gauge(ShardGauge::FetchSessionPartitions, gauge(partition_count));
+        metrics.set_gauge(Gauge::FetchSessions, gauge(session_count));
+        metrics.set_gauge(Gauge::FetchSessionPartitions, gauge(partition_count));
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{
     KafkaErrorCode, LeaderEpoch, Monotonic, Offset, ShardId, TopicId, TopicIdPartition,
 };
@@ -296,9 +296,7 @@ impl Shard {
             let oldest = all.kept.first_entry();
             let Some(expired) = oldest.filter(|it| now.since(it.get().created_at) >= AGE_MAX)
             else {
-                self.core
-                    .metrics
-                    .count_one(ShardCounter::FetchWatchOverflows);
+                self.core.metrics.count_one(Counter::FetchWatchOverflows);
                 return None;
             };
             let freed_size = expired.remove().size;

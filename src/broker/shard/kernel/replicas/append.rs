@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::batch::{BatchHeader, HEAD_SIZE, ValidatedBatch};
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 use ringlog_formats::log_state::TransactionStatus;
 use ringlog_machines::partition::Acks;
@@ -208,7 +208,7 @@ impl Core {
         } else if !has_room(log, header) && log.takes_batches() {
             Some(DISK_FULL)
         } else if self.has_too_much_unwritten(replica) {
-            self.metrics.count_one(ShardCounter::ProducesExpired);
+            self.metrics.count_one(Counter::ProducesExpired);
             Some(BACKLOG)
         } else {
             None

@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardGauge;
+use ringlog_base::metrics::Gauge;
 use ringlog_base::types::{Monotonic, Offset, date_time_text};
 use ringlog_storage::log::FutureSegment;
 
@@ -68,8 +68,6 @@ pub(in crate::shard) fn record(core: &Core, replica: &Replica, blocker: Option<F
 pub(in crate::shard) fn set_gauge(core: &Core) {
     let replicas = core.replicas.open.borrow();
     let blocked = (replicas.values()).filter(|it| it.state.blocked_retention.is_blocked.get());
-    core.metrics.set_gauge(
-        ShardGauge::RetentionBlockedPartitions,
-        gauge(blocked.count()),
-    );
+    core.metrics
+        .set_gauge(Gauge::RetentionBlockedPartitions, gauge(blocked.count()));
 }

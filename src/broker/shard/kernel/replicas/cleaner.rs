@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{ShardCounter, ShardGauge, Work};
+use ringlog_base::metrics::{Counter, Gauge, Work};
 use ringlog_base::types::{Monotonic, TopicId, TopicIdPartition};
 use ringlog_machines::partition::Isolation;
 use ringlog_runtime::io::Notify;
@@ -190,7 +190,7 @@ async fn clean(core: &Core, replica: &Replica) -> Option<CleanReport> {
         Err(_) if !is_wanted() => return None,
         Err(error) => {
             let retry_in_s = cleaner.note_failure(id, core.reactor.now()).as_secs();
-            core.metrics.count(ShardCounter::CleanerFailures, 1);
+            core.metrics.count(Counter::CleanerFailures, 1);
             logging::error!(%partition, %error, retry_in_s,
                 "failed to compact the partition; it keeps its records, and other partitions are \
                  still compacted");
@@ -217,7 +217,7 @@ pub(in crate::shard) fn set_gauges(core: &Core) {
     let dirty_size: u64 = replicas.iter().map(|it| it.log().dirty_size()).sum();
     let failed_count = core.cleaner.failures.borrow().len();
     core.metrics
-        .set_gauge(ShardGauge::CleanerDirtyBytes, dirty_size as i64);
+        .set_gauge(Gauge::CleanerDirtyBytes, dirty_size as i64);
     core.metrics
-        .set_gauge(ShardGauge::UncleanablePartitions, failed_count as i64);
+        .set_gauge(Gauge::UncleanablePartitions, failed_count as i64);
 }

@@ -1,6 +1,6 @@
 //! Measures how long a follower takes to store fetched records, for the profile.
 
-use ringlog_base::metrics::RequestStage;
+use ringlog_base::metrics::Stage;
 use ringlog_base::types::{LeaderEpoch, Monotonic, Offset};
 use ringlog_settings::config::AckClass;
 
@@ -60,9 +60,9 @@ impl Replica {
                 }
                 let is_write_longer = written_at.since(write.began) > now.since(written_at);
                 let stage = if is_write_longer {
-                    RequestStage::Write
+                    Stage::Write
                 } else {
-                    RequestStage::Flush
+                    Stage::Flush
                 };
                 return core
                     .recorder

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::{RequestStage, StageClock};
+use ringlog_base::metrics::{Stage, StageClock};
 use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, ShardId};
 use ringlog_machines::partition::{Acks, Event};
 use ringlog_storage::log::COPIED_BODY_SIZE_MAX;
@@ -165,12 +165,12 @@ impl ProduceCall {
 
     fn reply(&self, core: &Core) {
         if self.is_replicating.get() {
-            self.lap(core, RequestStage::Replicate);
+            self.lap(core, Stage::Replicate);
         } else if self.unwritten.get() > 0 {
             // A batch has failed or timed out before its write completed.
-            self.lap(core, RequestStage::Write);
+            self.lap(core, Stage::Write);
         } else {
-            self.lap(core, RequestStage::Flush);
+            self.lap(core, Stage::Flush);
         }
         let (entries, mut clock) = (self.entries.take(), *self.clock.borrow());
         clock.set_owner(core.reactor.shard(), self.follower.get());
@@ -179,7 +179,7 @@ impl ProduceCall {
         core.answer(to, Produced { entries, clock });
     }
 
-    fn lap(&self, core: &Core, stage: RequestStage) {
+    fn lap(&self, core: &Core, stage: Stage) {
         let mut clock = self.clock.borrow_mut();
         let span = clock.last_lap_at()..core.reactor.now();
         clock.end_stage(&core.metrics, stage, span.end);
@@ -206,9 +206,9 @@ impl Completion for ProduceCall {
             // A journal's commit counts as `flush`.
             let mut clock = self.clock.borrow_mut();
             let appended_at = clock.last_lap_at();
-            clock.end_stage(&core.metrics, RequestStage::Write, appended_at);
+            clock.end_stage(&core.metrics, Stage::Write, appended_at);
         } else {
-            self.lap(core, RequestStage::Write);
+            self.lap(core, Stage::Write);
         }
     }
 
@@ -219,7 +219,7 @@ impl Completion for ProduceCall {
     fn flushed(&self, core: &Core) {
         self.unflushed.set(self.unflushed.get() - 1);
         if self.unflushed.get() == 0 {
-            self.lap(core, RequestStage::Flush);
+            self.lap(core, Stage::Flush);
             self.is_replicating.set(true);
         }
     }
@@ -359,7 +359,7 @@ fn start(core: &Rc<Core>, to: ReplyTo<Produced>, part: Part) {
         part.clock,
         waits_for_followers,
     ));
-    call.lap(core, RequestStage::Enqueue);
+    call.lap(core, Stage::Enqueue);
     let deadline = core.reactor.recent() + part.timeout.max(OWN_DISK_TIME_MIN);
     let mut replicas: [Option<Rc<Replica>>; PREFETCHED_COUNT_MAX] = [const { None }; _];
     for first in (0..count).step_by(PREFETCHED_COUNT_MAX) {
@@ -394,7 +394,7 @@ fn start(core: &Rc<Core>, to: ReplyTo<Produced>, part: Part) {
         }
     }
     if call.unanswered.get() > 0 {
-        call.lap(core, RequestStage::Append);
+        call.lap(core, Stage::Append);
     }
 }
 

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::metrics::{ShardCounter, ShardGauge};
+use ringlog_base::metrics::{Counter, Gauge};
 use ringlog_base::types::{Monotonic, ShardId};
 
 use crate::shard::kernel::core::{Core, Shard};
@@ -76,7 +76,7 @@ impl Shard {
             return true;
         }
         if now < usage.next_heavy_id_at {
-            core.metrics.count_one(ShardCounter::ProducerIdsDeferred);
+            core.metrics.count_one(Counter::ProducerIdsDeferred);
             return false;
         }
         usage.next_heavy_id_at = now + HEAVY_ID_INTERVAL;
@@ -116,10 +116,10 @@ pub(in crate::shard) fn set_gauges(core: &Core) {
     measure(core);
     let size = core.replicas.producers.own_size.get();
     core.metrics
-        .set_gauge(ShardGauge::ProducerStateBytes, gauge(size));
+        .set_gauge(Gauge::ProducerStateBytes, gauge(size));
     if core.reactor.shard() == ShardId(0) {
         core.metrics
-            .set_gauge(ShardGauge::ProducerStateLimitBytes, gauge(limit(core)));
+            .set_gauge(Gauge::ProducerStateLimitBytes, gauge(limit(core)));
     }
 }
 
@@ -158,7 +158,7 @@ async fn evict(core: &Core, idle_time: Duration) {
             .upgrade()
             .map(|it| it.log().state().producers.evict_idle(now, idle_time));
         core.metrics
-            .count(ShardCounter::ProducersEvicted, evicted.unwrap_or(0) as u64);
+            .count(Counter::ProducersEvicted, evicted.unwrap_or(0) as u64);
         core.reactor.yield_now().await;
     }
 }

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 
 use super::replica::Replica;
 use crate::shard::kernel::core::Core;
@@ -36,7 +36,7 @@ async fn look(core: &Core) {
             state.producers.expire(now, wall_clock, expiration)
         };
         core.metrics
-            .count(ShardCounter::ProducersForgotten, forgotten_count as u64);
+            .count(Counter::ProducersForgotten, forgotten_count as u64);
         core.reactor.yield_now().await;
     }
 }

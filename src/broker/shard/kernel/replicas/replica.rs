@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use ringlog_base::batch::{BatchHeader, Producer, TimestampType};
-use ringlog_base::metrics::{ShardCounter, TrafficCounter};
+use ringlog_base::metrics::{Counter, TrafficCounter};
 use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition, prefetch};
 use ringlog_formats::log_state::{LogState, ProducerBatch};
 use ringlog_machines::metadata::PartitionImage;
@@ -394,7 +394,7 @@ impl Replica {
                 .handle(now, event, &mut state, &mut effects);
         }
         if batch.is_some() && is_duplicate(&effects) {
-            core.metrics.count_one(ShardCounter::DuplicateBatches);
+            core.metrics.count_one(Counter::DuplicateBatches);
         }
         for effect in effects.drain(..) {
             self.carry_out(core, effect, batch);
@@ -437,12 +437,11 @@ impl Replica {
                     "the leader and the log count the same offsets"
                 );
                 core.reactor.charge_batches(1);
-                core.metrics.count_one(ShardCounter::ProducedBatches);
+                core.metrics.count_one(Counter::ProducedBatches);
                 core.metrics
-                    .count(ShardCounter::ProducedBytes, batch.bytes.len() as u64);
+                    .count(Counter::ProducedBytes, batch.bytes.len() as u64);
                 let record_count = last_offset.abs_diff(base_offset) + 1;
-                core.metrics
-                    .count(ShardCounter::ProducedRecords, record_count);
+                core.metrics.count(Counter::ProducedRecords, record_count);
                 self.traffic.add_in(batch.bytes.len(), record_count);
                 self.recipients.borrow().get(ticket).appended();
                 // First, so that the followers work while this shard writes.
@@ -462,7 +461,7 @@ impl Replica {
                 let recipient = self.recipients.borrow_mut().remove(ticket);
                 let (call, slot) = (recipient.completion, recipient.slot);
                 if outcome.error == KafkaErrorCode::REQUEST_TIMED_OUT {
-                    core.metrics.count_one(ShardCounter::ProducesExpired);
+                    core.metrics.count_one(Counter::ProducesExpired);
                 }
                 if call.waits_for_followers() {
                     call.waited_for(self.awaited_follower(&outcome));

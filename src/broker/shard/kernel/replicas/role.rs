@@ -7,7 +7,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId, Offset, TopicIdPartition};
 use ringlog_machines::metadata::{MetadataImage, PartitionImage};
 use ringlog_machines::partition::{
@@ -275,9 +275,9 @@ impl Replica {
         if follower.is_none() {
             let (before, after) = (self.leader().isr_count(), state.isr.len());
             core.metrics
-                .count(ShardCounter::IsrShrinks, (after < before).into());
+                .count(Counter::IsrShrinks, (after < before).into());
             core.metrics
-                .count(ShardCounter::IsrExpansions, (after > before).into());
+                .count(Counter::IsrExpansions, (after > before).into());
         }
         let is_new_epoch = state.leader_epoch != self.leader().leader_epoch();
         self.with_leader(core, |leader, now, log, effects| {

@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use ringlog_base::metrics::{ShardGauge, Work};
+use ringlog_base::metrics::{Gauge, Work};
 use ringlog_base::types::{Monotonic, ShardId, TopicIdPartition};
 use ringlog_formats::log_state::UnverifiedRange;
 use ringlog_storage::log::{Log, LogError, VerifyCursor, VerifyPace, VerifyStop};
@@ -118,7 +118,7 @@ pub(in crate::shard) fn set_gauges(core: &Core) {
         }
     }
     core.metrics
-        .set_gauge(ShardGauge::OldestUnverifiedAge, age_ms_max / 1000);
+        .set_gauge(Gauge::OldestUnverifiedAge, age_ms_max / 1000);
 }
 
 /// The task of one log directory, on shard 0. A method returns `None` when the task must end.

@@ -6,7 +6,7 @@ use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use ringlog_base::batch::BatchHeader;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::messages::fetch_response::PartitionData;
 use ringlog_base::protocol::replication_stream::PushedOffsets;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset};
@@ -270,8 +270,7 @@ async fn append(
                 log.last_record_epoch() <= Some(leader_epoch),
                 "a follower learns of an epoch, and of its producer reset, before its batches"
             );
-            core.metrics
-                .count(ShardCounter::ReplicatedBytes, size as u64);
+            core.metrics.count(Counter::ReplicatedBytes, size as u64);
             let offset_count = (log.state().log_end_offset - end).max(0);
             replica.traffic.add_in(size, offset_count.unsigned_abs());
             core.note_work();

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{ShardGauge, ShardMetrics};
+use ringlog_base::metrics::{Gauge, ShardMetrics};
 use ringlog_base::types::{NodeId, ShardId};
 use ringlog_runtime::io::Notify;
 use ringlog_settings::config::{BrokerConfig, ClusterConfig, ReplicationRates};
@@ -118,16 +118,13 @@ impl Replication {
     pub(in crate::shard) fn set_gauges(&self, shard: ShardId, metrics: &ShardMetrics) {
         if shard == ShardId(0) {
             metrics.set_gauge(
-                ShardGauge::PushWindowLeasedBytes,
+                Gauge::PushWindowLeasedBytes,
                 gauge(self.windows.leased_size()),
             );
         }
+        metrics.set_gauge(Gauge::PushedReplicas, gauge(self.incoming_lanes.count()));
         metrics.set_gauge(
-            ShardGauge::PushedReplicas,
-            gauge(self.incoming_lanes.count()),
-        );
-        metrics.set_gauge(
-            ShardGauge::FetchedReplicas,
+            Gauge::FetchedReplicas,
             gauge(self.fetchers.partition_count()),
         );
     }

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::rc::Rc;
 
 use ringlog_base::batch::{CrcCheck, Decompressor};
-use ringlog_base::protocol::latest::share_fetch_response::PartitionData;
+use ringlog_base::protocol::messages::share_fetch_response::PartitionData;
 use ringlog_base::types::{Offset, TopicIdPartition, TopicPartition};
 
 use super::acknowledgements::{AcknowledgeType, GAP, Run};
@@ -120,7 +120,7 @@ pub(super) fn extract(
 #[cfg(test)]
 mod tests {
     use ringlog_base::batch::{BatchBuilder, BatchOptions};
-    use ringlog_base::protocol::latest::share_fetch_response::AcquiredRecords;
+    use ringlog_base::protocol::messages::share_fetch_response::AcquiredRecords;
     use ringlog_base::types::TopicId;
 
     use super::*;

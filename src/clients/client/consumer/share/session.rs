@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use ringlog_base::batch::{CrcCheck, Decompressor};
-use ringlog_base::protocol::latest::share_acknowledge_request::{
+use ringlog_base::protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
-use ringlog_base::protocol::latest::share_fetch_request::{
+use ringlog_base::protocol::messages::share_fetch_request::{
     AcknowledgementBatch as FetchBatch, FetchPartition, FetchTopic, ForgottenTopic,
 };
-use ringlog_base::protocol::latest::{
+use ringlog_base::protocol::messages::{
     ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
 };
 use ringlog_base::protocol::{from_uuid, to_uuid};

@@ -47,7 +47,7 @@ async fn metadata(session: &Session) -> Result<MetadataResponse, ClientError> {
         let attempt = async {
             let connection = Connection::open_with(&session.reactor, &address, options, security);
             let connection = connection.await?;
-            let version = connection.version(Api::Metadata, Api::Metadata.row().decoded.max)?;
+            let version = connection.version(Api::Metadata, i16::MAX)?;
             connection.call(version, &request).await
         };
         result = attempt.await;

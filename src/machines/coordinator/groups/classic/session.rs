@@ -1,9 +1,10 @@
 //! The sessions of classic members: heartbeats, commits, leaving and timeouts.
 
-use ringlog_base::protocol::latest::OffsetCommitRequest;
 use ringlog_base::protocol::messages::leave_group_request::MemberIdentity;
 use ringlog_base::protocol::messages::leave_group_response::MemberResponse;
-use ringlog_base::protocol::messages::{HeartbeatRequest, LeaveGroupRequest, LeaveGroupResponse};
+use ringlog_base::protocol::messages::{
+    HeartbeatRequest, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
+};
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
 
 use super::group::{ClassicGroup, State};

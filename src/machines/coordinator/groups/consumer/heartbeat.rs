@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use ringlog_base::protocol::latest::OffsetCommitRequest;
-use ringlog_base::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
-use ringlog_base::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
 use ringlog_base::protocol::messages::consumer_group_heartbeat_response::{
     Assignment, TopicPartitions,
 };
+use ringlog_base::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ringlog_base::protocol::messages::{
     ConsumerGroupHeartbeatRequest as Request, ConsumerGroupHeartbeatResponse as Response,
+    OffsetCommitRequest,
 };
 use ringlog_base::protocol::{StrBytes, from_uuid, to_uuid};
 use ringlog_base::types::KafkaErrorCode;

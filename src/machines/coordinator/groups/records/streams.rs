@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::streams_group_heartbeat_request::{
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::messages::streams_group_heartbeat_request::{
     CopartitionGroup, KeyValue, Subtopology, TopicInfo, Topology,
 };
-use ringlog_base::protocol::messages::TopicName;
 use ringlog_base::types::{ByteReader, Timestamp};
 
 use super::consumer::{reader, writer};

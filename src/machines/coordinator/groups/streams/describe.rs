@@ -1,12 +1,12 @@
 //! StreamsGroupDescribe.
 
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::streams_group_describe_response::{
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::messages::streams_group_describe_response::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, Subtopology, TaskIds, TaskOffset,
     TopicInfo, Topology,
 };
-use ringlog_base::protocol::latest::streams_group_heartbeat_request as request;
-use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::messages::streams_group_heartbeat_request as request;
 use ringlog_settings::config::STREAMS_ASSIGNOR;
 
 use super::group::StreamsGroup;

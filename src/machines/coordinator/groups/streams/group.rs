@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::streams_group_heartbeat_request::Topology;
+use ringlog_base::protocol::messages::streams_group_heartbeat_request::Topology;
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
 use ringlog_settings::config::StreamsSettings;
 

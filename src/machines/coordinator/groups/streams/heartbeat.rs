@@ -1,8 +1,8 @@
 //! StreamsGroupHeartbeat. A request passes every check before it changes the group.
 
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::StreamsGroupHeartbeatRequest as Request;
-use ringlog_base::protocol::latest::streams_group_heartbeat_request::TaskOffset;
+use ringlog_base::protocol::messages::StreamsGroupHeartbeatRequest as Request;
+use ringlog_base::protocol::messages::streams_group_heartbeat_request::TaskOffset;
 use ringlog_base::types::KafkaErrorCode;
 
 use super::group::{StreamsGroup, not_a_streams_group, settings};

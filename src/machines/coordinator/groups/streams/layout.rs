@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::streams_group_heartbeat_request::{
+use ringlog_base::protocol::messages::streams_group_heartbeat_request::{
     CopartitionGroup, Subtopology, Topology,
 };
 use ringlog_base::types::KafkaErrorCode;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::latest::OffsetCommitRequest;
-use ringlog_base::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::messages::OffsetCommitRequest;
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ringlog_base::types::KafkaErrorCode;
 
 use super::group::StreamsGroup;

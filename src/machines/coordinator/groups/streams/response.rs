@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::StreamsGroupHeartbeatResponse as Response;
-use ringlog_base::protocol::latest::streams_group_heartbeat_request::TopicInfo;
-use ringlog_base::protocol::latest::streams_group_heartbeat_response::{
+use ringlog_base::protocol::messages::streams_group_heartbeat_request::TopicInfo;
+use ringlog_base::protocol::messages::streams_group_heartbeat_response::{
     Endpoint, EndpointToPartitions, Status, TaskIds, TopicPartition,
 };
-use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::messages::{StreamsGroupHeartbeatResponse as Response, TopicName};
 use ringlog_settings::config::StreamsSettings;
 
 use super::group::{StreamsGroup, settings};

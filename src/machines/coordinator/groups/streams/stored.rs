@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::streams_group_heartbeat_request::Topology;
+use ringlog_base::protocol::messages::streams_group_heartbeat_request::Topology;
 
 use super::group::{GroupEpoch, INITIAL_EPOCH, StreamsGroup};
 use super::member::{Current, MemberMetadata, StreamsMember, Tasks};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::latest::StreamsGroupHeartbeatRequest as Request;
-use ringlog_base::protocol::latest::streams_group_heartbeat_request::{Subtopology, Topology};
+use ringlog_base::protocol::messages::StreamsGroupHeartbeatRequest as Request;
+use ringlog_base::protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
 use ringlog_base::types::{KafkaErrorCode, Release};
 
 use super::member::STATIC_LEAVE_EPOCH;

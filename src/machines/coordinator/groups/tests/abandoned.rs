@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringlog_base::metrics::GroupScrape;
-use ringlog_base::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
-use ringlog_base::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use ringlog_base::types::{KafkaErrorCode, TopicId};
 use ringlog_settings::config::BrokerConfig;
 

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::protocol::consumer_protocol::{Assignment, Subscription};
-use ringlog_base::protocol::latest::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
 use ringlog_base::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use ringlog_base::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ringlog_base::protocol::messages::leave_group_request::MemberIdentity;
 use ringlog_base::protocol::messages::list_groups_response::ListedGroup;
+use ringlog_base::protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use ringlog_base::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ringlog_base::protocol::messages::*;
+use ringlog_base::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use ringlog_base::protocol::{StrBytes, to_uuid};
 use ringlog_base::types::{DirectoryId, KafkaErrorCode, Monotonic, TopicId};
 use ringlog_settings::config::{BrokerConfig, GroupSettings};

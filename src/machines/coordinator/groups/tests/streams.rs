@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
-use ringlog_base::protocol::latest::streams_group_heartbeat_request::{
+use ringlog_base::protocol::messages::streams_group_heartbeat_request::{
     Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
 };
-use ringlog_base::protocol::latest::{
-    StreamsGroupHeartbeatRequest as Request, StreamsGroupHeartbeatResponse as Response,
+use ringlog_base::protocol::messages::{
+    GroupId, StreamsGroupHeartbeatRequest as Request, StreamsGroupHeartbeatResponse as Response,
+    TopicName,
 };
-use ringlog_base::protocol::messages::{GroupId, TopicName};
 use ringlog_base::types::{KafkaErrorCode, TopicId};
 
 use super::harness::*;

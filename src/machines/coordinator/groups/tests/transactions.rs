@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use ringlog_base::batch::TransactionMarker;
-use ringlog_base::protocol::latest::offset_fetch_request::{
+use ringlog_base::protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use ringlog_base::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
-use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
+use ringlog_base::protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
+use ringlog_base::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use ringlog_base::types::{KafkaErrorCode, ProducerId, TopicId};
 
 use super::harness::*;

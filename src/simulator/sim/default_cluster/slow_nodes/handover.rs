@@ -1,11 +1,10 @@
 //! What the clients of a broker see while it gives up its leaders, or is cut off.
 
-use ringlog_base::protocol::latest::TxnOffsetCommitRequest;
-use ringlog_base::protocol::latest::txn_offset_commit_request::{
+use ringlog_base::protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use ringlog_base::protocol::messages::{
-    FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
+    FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest, TxnOffsetCommitRequest,
 };
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_runtime::io::sim::{DiskFault, MachineId};

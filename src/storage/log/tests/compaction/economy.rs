@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_settings::config::CleanerConfig;
 
 use super::fixture::*;
@@ -11,7 +11,7 @@ use super::fixture::*;
 /// The keys of one segment, which is then more than half full and has several slices.
 const KEY_COUNT: u32 = 40;
 
-fn counter(directory: &LogDirectory, counter: ShardCounter) -> u64 {
+fn counter(directory: &LogDirectory, counter: Counter) -> u64 {
     directory.metrics().snapshot().counter(counter)
 }
 
@@ -46,7 +46,7 @@ fn only_a_segment_that_changes_is_rewritten() {
             let expected = latest(&records(&log).await);
             let report = clean(&log).await.unwrap();
             assert_eq!(report.removed_count, 1);
-            let written = counter(&directory, ShardCounter::CleanerWrittenBytes);
+            let written = counter(&directory, Counter::CleanerWrittenBytes);
             assert!(
                 written > 0 && written < report.size_after * 2 / 5,
                 "{written}"
@@ -173,7 +173,7 @@ fn a_pass_that_hangs_with_the_key_map_stops_no_other() {
             bytes_per_second: Some(1e-3),
             ..SHARED
         };
-        let has_mapped = || counter(&directory, ShardCounter::CleanerReadBytes) > 150_000;
+        let has_mapped = || counter(&directory, Counter::CleanerReadBytes) > 150_000;
         let request = CleanRequest {
             config: EAGER,
             stable_end: hung.durable_end(),

@@ -226,7 +226,7 @@ pub(super) fn file_path(base_offset: Offset, extension: &str) -> PathBuf {
 
 pub(super) fn corruption_count(directory: &LogDirectory) -> u64 {
     let snapshot = directory.metrics().snapshot();
-    snapshot.counter(ringlog_base::metrics::ShardCounter::CorruptBatches)
+    snapshot.counter(ringlog_base::metrics::Counter::CorruptBatches)
 }
 
 pub(super) const FAST: VerifyPace = VerifyPace {

@@ -1,6 +1,6 @@
 //! A verification cursor stays valid while its log changes between two steps.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 
 use super::fixture::*;
 
@@ -45,7 +45,7 @@ async fn interrupted(log: &Log) -> VerifyCursor {
 /// Returns the valid batches and the bytes that the remaining steps read.
 async fn finish(log: &Log, mut cursor: VerifyCursor) -> (u64, u64) {
     let metrics = log.inner.directory.metrics();
-    let batches = || metrics.snapshot().counter(ShardCounter::VerifiedBatches);
+    let batches = || metrics.snapshot().counter(Counter::VerifiedBatches);
     let (before, mut read_size) = (batches(), 0);
     for _ in 0..100 {
         let step = log.verify_step(&mut cursor, PACE).await;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_formats::log_state::FoundCheckpoints;
 use ringlog_formats::log_state::journal_link::JournalLink;
 use ringlog_runtime::io::FileSystem;
@@ -40,7 +40,7 @@ fn crash_with_journaled_batches(sim: &Simulation) {
 
 pub(super) fn disk_operations(directory: &LogDirectory) -> [u64; 2] {
     let snapshot = directory.metrics().snapshot();
-    [ShardCounter::DiskWrites, ShardCounter::DiskFlushes].map(|it| snapshot.counter(it))
+    [Counter::DiskWrites, Counter::DiskFlushes].map(|it| snapshot.counter(it))
 }
 
 #[test]

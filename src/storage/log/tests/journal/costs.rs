@@ -1,6 +1,6 @@
 //! The writes, flushes and waits that power-safe appends may cost.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_runtime::io::sim::DiskFault;
 
 use super::super::*;
@@ -127,7 +127,7 @@ fn large_batches_take_the_journal_while_the_load_is_light() {
             directory
                 .metrics()
                 .snapshot()
-                .counter(ShardCounter::JournalBytes)
+                .counter(Counter::JournalBytes)
         };
         let before = journaled();
         for _ in 0..12 {

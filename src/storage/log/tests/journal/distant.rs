@@ -1,6 +1,6 @@
 //! The journal on a disk with a long round trip and bandwidth to spare.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_runtime::io::sim::DiskFault;
 
 use super::super::*;
@@ -26,7 +26,7 @@ fn the_round_trip_is_known_at_startup_and_sizes_the_writes_of_zeros() {
             let (disk, path) = (directory.disk(), Path::new("/zeros"));
             let options = directory.locked_for_writing(true);
             let file = disk.open(path, options).await.unwrap();
-            let writes = || (directory.metrics().snapshot()).counter(ShardCounter::DiskWrites);
+            let writes = || (directory.metrics().snapshot()).counter(Counter::DiskWrites);
             let before = writes();
             let zeros = file.write_zeros(0, 4 << 20, ringlog_runtime::io::IoClass::Background);
             zeros.await.unwrap();

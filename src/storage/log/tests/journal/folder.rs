@@ -1,6 +1,6 @@
 //! Journals on a disk of their own, which fails, hangs or fills up.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_formats::log_state::ring_ends::RING_ENDS_FILE;
 use ringlog_runtime::io::sim::DiskFault;
 
@@ -75,7 +75,7 @@ fn batches_go_to_their_segments_while_the_journals_disk_is_full() {
             acknowledged(&log).await;
         }
         let metrics = directory.metrics().snapshot();
-        assert!(metrics.counter(ShardCounter::JournalOverflowBytes) > 300_000);
+        assert!(metrics.counter(Counter::JournalOverflowBytes) > 300_000);
     });
 }
 

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_runtime::io::sim::{DiskFault, Random};
 
 use super::super::*;
@@ -127,7 +127,7 @@ impl World {
             log.inner.directory.scheduling().report_traffic();
             let metrics = log.inner.directory.metrics().snapshot();
             self.has_paced
-                .set(metrics.counter(ShardCounter::JournalPacedBytes) > 0);
+                .set(metrics.counter(Counter::JournalPacedBytes) > 0);
         }
         if index == 1 && id % 64 == 0 {
             log.hurry_write();

@@ -1,6 +1,6 @@
 //! Kill-safe bulk that is faster than its disk.
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_runtime::io::sim::DiskFault;
 use ringlog_settings::config::BrokerConfig;
 
@@ -18,7 +18,7 @@ fn acknowledged_end(log: &Log) -> Offset {
     log.inner.ends().kill_safe.end
 }
 
-fn total(directory: &LogDirectory, counter: ShardCounter) -> u64 {
+fn total(directory: &LogDirectory, counter: Counter) -> u64 {
     directory.scheduling().report_traffic();
     directory.metrics().snapshot().counter(counter)
 }
@@ -40,13 +40,10 @@ async fn fall_behind(sim: &Simulation, reactor: &Reactor, journals: Journals) ->
     reactor.sleep(Duration::from_secs(100)).await;
     let logs = [other, open_log(&directory, "bulk", config(false)).await];
     link(reactor, &logs).await;
-    let overflow = total(&directory, ShardCounter::JournalOverflowBytes);
+    let overflow = total(&directory, Counter::JournalOverflowBytes);
     sim.delay_disk(MachineId::FIRST, DiskFault::Write, WRITE_TIME);
     append_bulk(reactor, &logs[1]).await;
-    assert_eq!(
-        total(&directory, ShardCounter::JournalOverflowBytes),
-        overflow
-    );
+    assert_eq!(total(&directory, Counter::JournalOverflowBytes), overflow);
     logs
 }
 
@@ -58,7 +55,7 @@ fn large_batches_wait_for_the_disk_before_the_ring_is_full_and_small_ones_do_not
         let [other, log] = fall_behind(&world, &reactor, Journals::default()).await;
         let first_end = acknowledged_end(&log);
         assert!((50..130).contains(&first_end), "{first_end}");
-        assert!(total(&log.inner.directory, ShardCounter::JournalPacedBytes) > 0);
+        assert!(total(&log.inner.directory, Counter::JournalPacedBytes) > 0);
 
         let before = reactor.now();
         append_sized(&reactor, &other, 1000);
@@ -80,9 +77,6 @@ fn without_pacing_the_ring_acknowledges_a_whole_burst() {
         let config = BrokerConfig::load(None, &overrides).unwrap();
         let [_, log] = fall_behind(&world, &reactor, Journals::new(&config)).await;
         assert_eq!(acknowledged_end(&log), BATCH_COUNT);
-        assert_eq!(
-            total(&log.inner.directory, ShardCounter::JournalPacedBytes),
-            0
-        );
+        assert_eq!(total(&log.inner.directory, Counter::JournalPacedBytes), 0);
     });
 }

@@ -8,7 +8,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::replication_stream::{
     LaneId, LaneMessage, PushedOffsets, StoredOffsets,
 };
@@ -292,7 +292,7 @@ impl Lane {
 
     fn return_to_fetcher(&self, core: &Rc<Core>) {
         if self.close(core) {
-            core.metrics.count_one(ShardCounter::PushFallbacks);
+            core.metrics.count_one(Counter::PushFallbacks);
             let (fetchers, now) = (&core.replication.fetchers, core.reactor.now());
             fetchers.resume(now, &self.followed, self.stream.leader_id);
         }

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_lite::future;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::replication_stream::{
     Control, Grant, Greeting, LaneId, LaneMessage, Outbox,
 };
@@ -294,7 +294,7 @@ impl End for Incoming<'_> {
                 affinity.count_appends(owner, count);
                 stream.forwarded_to.borrow_mut().insert(owner);
                 core.metrics
-                    .count(ShardCounter::PushForwardedAppends, count as u64);
+                    .count(Counter::PushForwardedAppends, count as u64);
                 core.peers.tell(owner, deliver);
             }
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future::or;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::replication_stream::{
     Control, Decoded, HEADER_SIZE_MAX, LaneId, LaneMessage, MalformedMessage, Outbox,
 };
@@ -165,7 +165,7 @@ impl Socket {
             if size == 0 {
                 return Err(StreamError::Io(std::io::ErrorKind::UnexpectedEof.into()));
             }
-            core.metrics.count(ShardCounter::ReceivedBytes, size as u64);
+            core.metrics.count(Counter::ReceivedBytes, size as u64);
             while self.is_paused.get() {
                 self.resumed.notified().await;
             }
@@ -225,7 +225,7 @@ impl Socket {
             writer.send(&pieces).await?;
             self.is_sending.set(false);
             let size: usize = pieces.iter().map(Bytes::len).sum();
-            core.metrics.count(ShardCounter::SentBytes, size as u64);
+            core.metrics.count(Counter::SentBytes, size as u64);
             pieces.clear();
             if size > BUFFER_SIZE {
                 core.reactor.yield_now().await;

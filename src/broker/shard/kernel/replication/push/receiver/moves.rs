@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::replication_stream::Outbox;
 use ringlog_base::types::ShardId;
 use ringlog_runtime::io::{DetachedConnection, Notify};
@@ -53,7 +53,7 @@ impl DetachedStream {
     }
 
     fn send(self, core: &Core, to: ShardId, connection: DetachedConnection) {
-        core.metrics.count_one(ShardCounter::PushStreamMoves);
+        core.metrics.count_one(Counter::PushStreamMoves);
         core.peers
             .tell(to, move |core| match connection.attach(&core.reactor) {
                 Ok(halves) => core

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::Counter;
 use ringlog_base::protocol::messages::FetchRequest;
 use ringlog_base::protocol::messages::fetch_request::ReplicaState;
 use ringlog_base::protocol::replication_stream::{
@@ -214,7 +214,7 @@ impl Outgoing {
             sender.lanes.borrow_mut().mark(lane);
         }
         source.replica.traffic.add_replicated(size);
-        core.metrics.count(ShardCounter::PushedBytes, size as u64);
+        core.metrics.count(Counter::PushedBytes, size as u64);
         if core.breaks_replication(BrokenReplication::CountsPushedAsStored) {
             self.count(
                 source,
