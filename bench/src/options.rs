@@ -124,10 +124,10 @@ impl ReportArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum AckClass {
     /// Acknowledge after the device is flushed; survives power loss
-    #[value(name = "power-safe")]
+    #[value(name = "power-safe", alias = "p")]
     P,
     /// Acknowledge after the write; survives a broker crash
-    #[value(name = "kill-safe")]
+    #[value(name = "kill-safe", alias = "k")]
     K,
 }
 

@@ -138,7 +138,7 @@ mod tests {
         let options = crate::load::producer::options(&args.run.properties().unwrap()).unwrap();
         assert!(options.is_idempotent && options.acks == ringlog_client::client::Acks::All);
         for good in [
-            "bench produce --acks -1 --class power-safe --verify --json",
+            "bench produce --acks -1 --class p --verify --json",
             "bench produce --acks 0 --idempotent false --verify cold",
             "bench produce --bootstrap-server h:1 --broker-pid 3 --idempotent",
             "bench produce --class kill-safe --seconds 2m --warmup-seconds PT1S --linger-ms 1s",
@@ -153,7 +153,7 @@ mod tests {
             "bench e2e --workload w --rate 1k --baseline a --baseline b --tolerance 5% --flame f",
             "bench sweep --min-rate 1k --max-rate 1.5M --compressibility 0.5",
             "bench e2e --steady --counts --seconds 3d --producers 1k",
-            "bench latency --class kill-safe -o a=b -o c=d",
+            "bench latency --class K -o a=b -o c=d",
         ] {
             parse(good).unwrap_or_else(|error| panic!("{good}: {error}"));
         }

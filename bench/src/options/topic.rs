@@ -14,7 +14,7 @@ use super::workload::DriverFile;
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct TopicArgs {
     /// Durability mode of the topic [default: the broker's]
-    #[arg(long, value_name = "MODE", value_enum)]
+    #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
     pub(crate) class: Option<AckClass>,
     /// Replication factor of the topic [default: the broker's]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=32_767))]
