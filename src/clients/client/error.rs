@@ -18,17 +18,17 @@ pub enum ClientError {
     #[error("connection to {peer} failed: {reason}")]
     Connection { peer: Arc<str>, reason: Arc<str> },
     /// A response did not arrive in time. The connection was closed.
-    #[error("{}", describe_timeout(.peer, *.api, *.timeout))]
+    #[error("{peer} did not respond to {api} within {} ms", .timeout.as_millis())]
     RequestTimeout {
         peer: Arc<str>,
         api: Api,
         timeout: Duration,
     },
     /// The broker and the client have no version of this API in common.
-    #[error("{}", describe_unsupported(.peer, *.api))]
+    #[error("{peer} supports no version of {api} that this client can use")]
     UnsupportedApi { peer: Arc<str>, api: Api },
     /// The broker sent bytes that are not a response. The connection was closed.
-    #[error("{}", describe_malformed(.peer, *.api, .reason))]
+    #[error("{peer} sent a malformed {api} response: {reason}")]
     Malformed {
         peer: Arc<str>,
         api: Api,
@@ -82,34 +82,6 @@ fn describe(code: KafkaErrorCode, message: Option<&str>) -> String {
         "" => code.to_string(),
         message => format!("{code}: {message}"),
     }
-}
-
-/// Returns whether the messages about `api` have the broker as their subject.
-fn names_broker_first(api: Api) -> bool {
-    matches!(api.code(), 0..=3 | 10 | 18..=23 | 32 | 33 | 35 | 37 | 44 | 60 | 61 | 74 | 75)
-}
-
-fn describe_timeout(peer: &str, api: Api, timeout: Duration) -> String {
-    let ms = timeout.as_millis();
-    if names_broker_first(api) {
-        return format!("{peer} did not respond to {api} within {ms} ms");
-    }
-    format!("connection to {peer} failed: no response to {api} within {ms} ms")
-}
-
-fn describe_unsupported(peer: &str, api: Api) -> String {
-    if names_broker_first(api) {
-        return format!("{peer} supports no version of {api} that this client can use");
-    }
-    let code = KafkaErrorCode::UNSUPPORTED_VERSION;
-    format!("{peer}: {code}: it has no version of {api} that this client can use")
-}
-
-fn describe_malformed(peer: &str, api: Api, reason: &str) -> String {
-    if names_broker_first(api) {
-        return format!("{peer} sent a malformed {api} response: {reason}");
-    }
-    format!("connection to {peer} failed: malformed {api} response: {reason}")
 }
 
 impl ClientError {
@@ -172,12 +144,6 @@ impl ClientError {
     pub(super) fn connect_failure(&self) -> Arc<str> {
         match self {
             ClientError::Connection { reason, .. } => Arc::clone(reason),
-            ClientError::RequestTimeout { api, timeout, .. } if !names_broker_first(*api) => {
-                format!("no response to {api} within {} ms", timeout.as_millis()).into()
-            }
-            ClientError::Malformed { api, reason, .. } if !names_broker_first(*api) => {
-                format!("malformed {api} response: {reason}").into()
-            }
             other => other.to_string().into(),
         }
     }
