@@ -120,7 +120,7 @@ fn decoding_takes_no_more_than_the_check_says() {
 }
 
 #[test]
-fn a_greedy_body_is_refused_before_anything_is_reserved() {
+fn a_greedy_body_is_rejected_before_anything_is_reserved() {
     let _alone = MEASURING.lock().unwrap_or_else(PoisonError::into_inner);
     // 20 Mi empty topic names in 40 MiB: 1.5 GB decoded.
     let count = 20u32 << 20;

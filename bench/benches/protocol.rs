@@ -37,8 +37,8 @@ fn produce_body() -> Bytes {
         topics: vec![topic],
     };
     let mut frame = BytesMut::new();
-    for piece in request.encode(13, 1, Some("bench")).expect("encodes") {
-        frame.put(piece);
+    for chunk in request.encode(13, 1, Some("bench")).expect("encodes") {
+        frame.put(chunk);
     }
     body_of(frame.freeze())
 }

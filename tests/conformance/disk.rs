@@ -82,9 +82,9 @@ async fn received_bytes_are_written_from_any_address(reactor: Reactor, context: 
     ] {
         let mut buffer = disk.unfilled_buffer(usize::next_multiple_of(3 * size, WRITE_UNIT));
         let expected = pattern(size + error, 3 * size);
-        for piece in expected.chunks(size) {
+        for chunk in expected.chunks(size) {
             let mut memory = reactor.receive_buffer(size, (buffer.filled() + error) as u64);
-            memory.extend(piece);
+            memory.extend(chunk);
             let bytes = memory.freeze(size, &mut Default::default());
             buffer.extend_shared(&bytes, 0..20_000);
             buffer.extend_shared(&bytes, 20_000..size);

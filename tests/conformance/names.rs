@@ -215,8 +215,8 @@ async fn a_locked_file_is_waited_for(reactor: Reactor, context: Context) {
         disk.open(&path, options)
     };
     let held = open(SHORT).await.unwrap();
-    let refused = open(SHORT).await.map(drop);
-    assert_eq!(refused.unwrap_err().kind(), ErrorKind::WouldBlock);
+    let rejected = open(SHORT).await.map(drop);
+    assert_eq!(rejected.unwrap_err().kind(), ErrorKind::WouldBlock);
     let waiting = open(PATIENCE);
     let sleeper = reactor.clone();
     let buffer = disk.buffer(WRITE_UNIT);

@@ -104,7 +104,7 @@ async fn every_size_is_echoed(reactor: Reactor, _context: Context) {
 async fn thousands_of_pieces_are_gathered_in_order(reactor: Reactor, _context: Context) {
     let (client, server) = pair(&reactor).await;
     let mut position = 0;
-    let pieces: Vec<Bytes> = (0..3000)
+    let chunks: Vec<Bytes> = (0..3000)
         .map(|index| {
             // Every seventh is empty, as are the first and the last.
             let size = if index % 7 == 0 || index == 2999 {
@@ -112,16 +112,16 @@ async fn thousands_of_pieces_are_gathered_in_order(reactor: Reactor, _context: C
             } else {
                 index % 997
             };
-            let piece = Bytes::from(pattern(position, size));
+            let chunk = Bytes::from(pattern(position, size));
             position += size;
-            piece
+            chunk
         })
         .collect();
     let (_reader, mut writer, _closer) = client.split().unwrap();
     let sending = reactor.spawn(async move {
         writer.send(&[]).await.unwrap();
         writer.send(&[Bytes::new()]).await.unwrap();
-        writer.send(&pieces).await.unwrap();
+        writer.send(&chunks).await.unwrap();
         writer
     });
     let (mut reader, _writer, _closer) = server.split().unwrap();
@@ -175,8 +175,8 @@ async fn what_an_aborted_connection_has_not_delivered_never_comes(
     let (client, server) = pair(&reactor).await;
     let (client_reader, mut writer, closer) = client.split().unwrap();
     // More than any system buffers for one connection.
-    let pieces = vec![Bytes::from(vec![7; 1 << 20]); 48];
-    let sent = reactor.timeout(SHORT, writer.send(&pieces)).await;
+    let chunks = vec![Bytes::from(vec![7; 1 << 20]); 48];
+    let sent = reactor.timeout(SHORT, writer.send(&chunks)).await;
     assert!(sent.is_none(), "all of it was taken");
     closer.abort();
     drop((client_reader, writer));
@@ -210,22 +210,22 @@ async fn a_dropped_connection_is_the_end_for_the_peer(reactor: Reactor, _context
 
 async fn a_slow_reader_holds_the_sender_back(reactor: Reactor, _context: Context) {
     // More than any system buffers for one connection.
-    const PIECE: usize = 1 << 20;
+    const CHUNK: usize = 1 << 20;
     const COUNT: usize = 48;
     let (client, server) = pair(&reactor).await;
     let (_reader, mut writer, _closer) = client.split().unwrap();
-    let piece = Bytes::from(pattern(0, PIECE));
+    let chunk = Bytes::from(pattern(0, CHUNK));
     let sending = reactor.spawn(async move {
-        writer.send(&vec![piece; COUNT]).await.unwrap();
+        writer.send(&vec![chunk; COUNT]).await.unwrap();
         writer
     });
     let (mut reader, _writer, _closer) = server.split().unwrap();
-    let expected = pattern(0, PIECE);
+    let expected = pattern(0, CHUNK);
     for index in 0..COUNT {
         if index <= 1 {
             assert!(!sending.is_finished(), "sent without a reader");
         }
-        let received = read_exact(&mut reader, PIECE).await;
+        let received = read_exact(&mut reader, CHUNK).await;
         assert!(received == expected, "piece {index} is not as sent");
     }
     drop(sending.await);
@@ -256,8 +256,8 @@ async fn a_dropped_read_loses_no_bytes(reactor: Reactor, _context: Context) {
         let mut position = 0;
         while position < SIZE {
             let size = (position % 301 + 1).min(SIZE - position);
-            let piece = Bytes::from(pattern(position, size));
-            writer.send(&[piece]).await.unwrap();
+            let chunk = Bytes::from(pattern(position, size));
+            writer.send(&[chunk]).await.unwrap();
             position += size;
             if position % 3 == 0 {
                 sleeper.sleep(SHORT).await;
@@ -335,8 +335,8 @@ async fn where_nobody_listens_a_connection_is_refused(reactor: Reactor, _context
     // A free port again, once the listener has gone: listening there proves it.
     drop(reactor.listen(address).await.unwrap());
     let _other = listen(&reactor).await;
-    let refused = reactor.connect(address, PATIENCE).await.map(drop);
-    assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    let rejected = reactor.connect(address, PATIENCE).await.map(drop);
+    assert_eq!(rejected.unwrap_err().kind(), ErrorKind::ConnectionRefused);
 }
 
 async fn a_port_in_use_is_refused_and_free_again_after(reactor: Reactor, _context: Context) {

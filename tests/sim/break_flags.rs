@@ -5,7 +5,7 @@
 
 use std::fmt::Debug;
 
-use ringlog_broker::shard::{Broken, BrokenPromise};
+use ringlog_broker::shard::{Broken, BrokenGuarantee};
 use ringlog_simulator::sim::{Fault, Invariant, SeedOptions, run_seed};
 use ringlog_storage::log::BrokenRule;
 
@@ -17,28 +17,28 @@ const STEPS: u64 = 300;
 const STEPS_FEW: u64 = 60;
 
 /// What a broken promise must be noticed by. In some seeds others speak first.
-fn noticing(promise: BrokenPromise) -> Invariant {
-    match promise {
-        BrokenPromise::LosesTheEnd => Invariant::Kept,
-        BrokenPromise::RepeatsDuplicates | BrokenPromise::MovesDuplicates => {
+fn noticing(guarantee: BrokenGuarantee) -> Invariant {
+    match guarantee {
+        BrokenGuarantee::LosesTheEnd => Invariant::Kept,
+        BrokenGuarantee::RepeatsDuplicates | BrokenGuarantee::MovesDuplicates => {
             Invariant::OriginalOffset
         }
-        BrokenPromise::AcceptsGaps => Invariant::InOrder,
-        BrokenPromise::MiscountsOffsets => Invariant::Unchanged,
-        BrokenPromise::NamesNoOffset => Invariant::Answers,
-        BrokenPromise::RefusesAtRandom => Invariant::NotRefused,
-        BrokenPromise::TellsOldEnds | BrokenPromise::FetchesOldEnds => Invariant::HighWatermark,
-        BrokenPromise::KeepsDeletedRecords => Invariant::LogStart,
-        BrokenPromise::KeepsDeletedTopics => Invariant::Topics,
-        BrokenPromise::ForgetsSettings => Invariant::Settings,
-        BrokenPromise::ServesUnknownIds => Invariant::DeletedIds,
-        BrokenPromise::SkipsBatches => Invariant::Contiguous,
-        BrokenPromise::RepeatsBatches => Invariant::Once,
-        BrokenPromise::FlipsBits => Invariant::Sent,
-        BrokenPromise::NeverReadsCold => Invariant::Liveness,
-        BrokenPromise::EndsByItself => Invariant::Process,
-        BrokenPromise::HidesCuts => Invariant::NotCutSilently,
-        BrokenPromise::HidesDamage => Invariant::DamageReported,
+        BrokenGuarantee::AcceptsGaps => Invariant::InOrder,
+        BrokenGuarantee::MiscountsOffsets => Invariant::Unchanged,
+        BrokenGuarantee::NamesNoOffset => Invariant::Answers,
+        BrokenGuarantee::RefusesAtRandom => Invariant::NotRefused,
+        BrokenGuarantee::TellsOldEnds | BrokenGuarantee::FetchesOldEnds => Invariant::HighWatermark,
+        BrokenGuarantee::KeepsDeletedRecords => Invariant::LogStart,
+        BrokenGuarantee::KeepsDeletedTopics => Invariant::Topics,
+        BrokenGuarantee::ForgetsSettings => Invariant::Settings,
+        BrokenGuarantee::ServesUnknownIds => Invariant::DeletedIds,
+        BrokenGuarantee::SkipsBatches => Invariant::Contiguous,
+        BrokenGuarantee::RepeatsBatches => Invariant::Once,
+        BrokenGuarantee::FlipsBits => Invariant::Sent,
+        BrokenGuarantee::NeverReadsCold => Invariant::Liveness,
+        BrokenGuarantee::EndsByItself => Invariant::Process,
+        BrokenGuarantee::HidesCuts => Invariant::NotCutSilently,
+        BrokenGuarantee::HidesDamage => Invariant::DamageReported,
     }
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn chosen<T: Copy + Debug>(flags: &[T]) -> Vec<T> {
         return flags.to_vec();
     };
     let rules = BrokenRule::ALL.map(|rule| format!("{rule:?}"));
-    let promises = BrokenPromise::ALL.map(|promise| format!("{promise:?}"));
+    let promises = BrokenGuarantee::ALL.map(|guarantee| format!("{guarantee:?}"));
     let is_known = rules.contains(&name) || promises.contains(&name);
     assert!(is_known, "{name} is no BrokenRule and no BrokenPromise");
     let named = flags.iter().copied();
@@ -56,23 +56,23 @@ pub(crate) fn chosen<T: Copy + Debug>(flags: &[T]) -> Vec<T> {
 }
 
 /// The first of these seeds in which a broken promise is noticed by what it must be.
-fn noticed_at(promise: BrokenPromise, mut seeds: impl Iterator<Item = u64>) -> Option<u64> {
+fn noticed_at(guarantee: BrokenGuarantee, mut seeds: impl Iterator<Item = u64>) -> Option<u64> {
     seeds.find(|&seed| {
         let options = SeedOptions {
-            steps: match promise {
-                BrokenPromise::LosesTheEnd | BrokenPromise::HidesCuts => STEPS_FEW,
+            steps: match guarantee {
+                BrokenGuarantee::LosesTheEnd | BrokenGuarantee::HidesCuts => STEPS_FEW,
                 _ => STEPS,
             },
             broken: Broken {
-                promise: Some(promise),
+                guarantee: Some(guarantee),
                 ..Broken::default()
             },
             ..SeedOptions::new(seed)
         };
         let violation = run_seed(&options).violation;
-        let violation = violation.filter(|violation| violation.invariant == noticing(promise));
+        let violation = violation.filter(|violation| violation.invariant == noticing(guarantee));
         if let Some(violation) = &violation {
-            eprintln!("{promise:?}: seed {seed}: {violation}");
+            eprintln!("{guarantee:?}: seed {seed}: {violation}");
         }
         violation.is_some()
     })
@@ -81,8 +81,8 @@ fn noticed_at(promise: BrokenPromise, mut seeds: impl Iterator<Item = u64>) -> O
 #[test]
 #[ignore = "searches seeds"]
 fn search_finds_every_broken_promise() {
-    let is_missed = |&promise: &BrokenPromise| noticed_at(promise, 0..SEEDS_MAX).is_none();
-    let promises = chosen(&BrokenPromise::ALL).into_iter();
+    let is_missed = |&guarantee: &BrokenGuarantee| noticed_at(guarantee, 0..SEEDS_MAX).is_none();
+    let promises = chosen(&BrokenGuarantee::ALL).into_iter();
     let missed: Vec<_> = promises.filter(is_missed).collect();
     assert!(missed.is_empty(), "not noticed: {missed:?}");
 }
@@ -91,12 +91,12 @@ fn search_finds_every_broken_promise() {
 fn assert_found(rule: BrokenRule, options: SeedOptions) {
     for rule in chosen(&[rule]) {
         let violation = |seed, rule| {
-            let promise = None;
+            let guarantee = None;
             let options = SeedOptions {
                 seed,
                 broken: Broken {
                     rule,
-                    promise,
+                    guarantee,
                     ..Broken::default()
                 },
                 ..options

@@ -41,10 +41,10 @@ fn a_full_queue_closes_its_oldest_and_does_not_delay_a_later_client() {
             crowd.push(Frames::connect(&reactor).await);
         }
         reactor.sleep(Duration::from_secs(6)).await;
-        let refused = scrape(&reactor)
+        let rejected = scrape(&reactor)
             .await
             .sum("ringlog_connections_refused_total", &[]);
-        assert!((55.0..=65.0).contains(&refused), "{refused}");
+        assert!((55.0..=65.0).contains(&rejected), "{rejected}");
         assert_eq!(crowd[40].receive_frame().await, None);
         assert!(connect(&reactor, 1).await < 1.5);
     });

@@ -68,8 +68,8 @@ fn idle_connections_are_closed_the_idlest_first_and_long_polls_are_not_idle() {
         // Long polls, one after the other, each nearly as long as idleness may be.
         for _ in 0..3 {
             let request = client.fetch_request(0, IDLE_MAX - seconds(10));
-            let answer = client.frames.call(FETCH_VERSION, &request).await;
-            assert_eq!(answer.error_code, 0);
+            let response = client.frames.call(FETCH_VERSION, &request).await;
+            assert_eq!(response.error_code, 0);
         }
         let expected = [("silent", 0), ("second", 100), ("first", 200)];
         let closed = closed.borrow();
@@ -328,9 +328,9 @@ fn a_stop_answers_what_was_read_and_does_not_wait_for_who_does_not_read() {
         let stopped = reactor.now();
         // In the kernel's queue when the broker stops, or refused.
         assert_eq!(half.receive_frame().await, None);
-        let answer = polling.frames.receive::<FetchRequest>(FETCH_VERSION).await;
+        let response = polling.frames.receive::<FetchRequest>(FETCH_VERSION).await;
         seen.borrow_mut()
-            .push(answer.map(|answer| answer.error_code));
+            .push(response.map(|response| response.error_code));
         assert_eq!(polling.frames.receive_frame().await, None);
         assert!(
             reactor.now().since(stopped) < seconds(1),
@@ -348,22 +348,22 @@ fn a_stop_answers_what_was_read_and_does_not_wait_for_who_does_not_read() {
 }
 
 #[test]
-fn who_came_just_before_the_stop_is_answered() {
+fn who_came_just_before_the_stop_gets_a_response() {
     let sim = new_world();
     let stop = start_broker(&sim, 2, &[]);
     sim.run(MachineId::FIRST, |reactor| async move {
         stop.set();
         // It takes the broker some milliseconds to see it: these are in the queue by then.
-        let mut answered = 0;
+        let mut responded = 0;
         for _ in 0..20 {
             let Ok(mut frames) = Frames::try_connect(&reactor).await else {
                 break;
             };
             frames.send(0, &ApiVersionsRequest::default()).await;
             if frames.receive_frame().await.is_some() {
-                answered += 1;
+                responded += 1;
             }
         }
-        assert!(answered > 0, "nobody was answered");
+        assert!(responded > 0, "nobody was answered");
     });
 }

@@ -6,7 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog_storage::log::{BrokenRule, DamageReport, DirectoryOptions, Landmarks, LogError};
+use ringlog_storage::log::{
+    BrokenRule, CorruptionReport, CoveragePoints, DirectoryOptions, LogError,
+};
 
 use crate::one_log::{append, directory_options, open};
 
@@ -16,7 +18,7 @@ const SEGMENT: &str = "/data/events-0/00000000000000000000.log";
 const CHECKPOINT_WAIT: Duration = Duration::from_secs(12);
 
 /// Steps of the world after which a start has cut what it cuts.
-const CUT_STEPS_MAX: u64 = 150;
+const TRUNCATION_STEPS_MAX: u64 = 150;
 
 /// Appends and flushes `batch_count` batches one by one, then `wait`s and is killed; the size of a
 /// batch.
@@ -69,12 +71,12 @@ fn is_reported(sim: &Simulation) {
 }
 
 /// With the rule broken the log is cut at the damage.
-fn is_cut_at(sim: &Simulation, end: i64) {
+fn is_truncated_at(sim: &Simulation, end: i64) {
     let broken = reopen(sim, Some(BrokenRule::CutsCorruption));
     assert_eq!(broken.unwrap(), end);
 }
 
-fn spoil(sim: &Simulation, batch_size: u64, number: u64) {
+fn make_corrupt(sim: &Simulation, batch_size: u64, number: u64) {
     let position = number * batch_size + batch_size / 2;
     assert!(sim.corrupt(MachineId::FIRST, Path::new(SEGMENT), position));
 }
@@ -91,28 +93,28 @@ fn a_segment_shorter_than_the_recovery_point_says_is_corrupt() {
 }
 
 #[test]
-fn a_damaged_batch_far_before_a_valid_one_is_corrupt() {
+fn a_corrupt_batch_far_before_a_valid_one_is_corrupt() {
     let sim = Simulation::new(SimOptions::with_seed(1));
     let batch_size = write_log(&sim, 40, Duration::ZERO);
-    spoil(&sim, batch_size, 3);
+    make_corrupt(&sim, batch_size, 3);
     is_reported(&sim);
-    is_cut_at(&sim, 3);
+    is_truncated_at(&sim, 3);
 }
 
 #[test]
 fn a_single_valid_batch_far_behind_the_damage_is_enough() {
     let sim = Simulation::new(SimOptions::with_seed(1));
     let batch_size = write_log(&sim, 40, Duration::ZERO);
-    (3..39).for_each(|number| spoil(&sim, batch_size, number));
+    (3..39).for_each(|number| make_corrupt(&sim, batch_size, number));
     is_reported(&sim);
-    is_cut_at(&sim, 3);
+    is_truncated_at(&sim, 3);
 }
 
 #[test]
-fn a_damaged_batch_near_the_end_is_cut() {
+fn a_corrupt_batch_near_the_end_is_cut() {
     let sim = Simulation::new(SimOptions::with_seed(1));
     let batch_size = write_log(&sim, 40, Duration::ZERO);
-    spoil(&sim, batch_size, 37);
+    make_corrupt(&sim, batch_size, 37);
     assert_eq!(reopen(&sim, None).unwrap(), 37);
 }
 
@@ -121,15 +123,15 @@ fn a_damaged_batch_near_the_end_is_cut() {
 fn told_by(steps: u64) -> [bool; 2] {
     let sim = Simulation::new(SimOptions::with_seed(1));
     let batch_size = write_log(&sim, 40, Duration::ZERO);
-    spoil(&sim, batch_size, 37);
+    make_corrupt(&sim, batch_size, 37);
     let start = || {
-        let landmarks = Landmarks::counting();
-        let told = landmarks.clone();
+        let coverage = CoveragePoints::counting();
+        let told = coverage.clone();
         let process = sim.start(MachineId::FIRST, 1, move |reactor| {
-            let landmarks = landmarks.clone();
+            let coverage = coverage.clone();
             async move {
                 let options = DirectoryOptions {
-                    landmarks,
+                    coverage,
                     ..directory_options()
                 };
                 let (_directory, log) = open(&reactor, options).await.unwrap();
@@ -139,9 +141,10 @@ fn told_by(steps: u64) -> [bool; 2] {
         });
         (process, told)
     };
-    let has_told = |told: Landmarks| {
+    let has_told = |told: CoveragePoints| {
         let reports = told.take_reports();
-        let is_cut = |report: &DamageReport| matches!(report, DamageReport::Cut { end: 37, .. });
+        let is_cut =
+            |report: &CorruptionReport| matches!(report, CorruptionReport::Cut { end: 37, .. });
         reports.iter().any(is_cut)
     };
     let (killed, first) = start();
@@ -155,7 +158,7 @@ fn told_by(steps: u64) -> [bool; 2] {
 /// The next start sees nothing any more of what this one has cut.
 #[test]
 fn a_start_that_is_killed_while_it_cuts_has_told_of_it() {
-    let told: Vec<_> = (0..CUT_STEPS_MAX).map(told_by).collect();
+    let told: Vec<_> = (0..TRUNCATION_STEPS_MAX).map(told_by).collect();
     let silent = told.iter().position(|told| *told == [false, false]);
     assert_eq!(silent, None, "killed after so many steps");
     assert!(

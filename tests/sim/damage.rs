@@ -83,7 +83,7 @@ fn write_log(sim: &Simulation) {
 }
 
 /// Changes the bytes of a sealed segment behind the log's back.
-fn spoil(sim: &Simulation, segment: usize, change: impl FnOnce(&mut Vec<u8>)) {
+fn make_corrupt(sim: &Simulation, segment: usize, change: impl FnOnce(&mut Vec<u8>)) {
     let path = segment_path(segment);
     let mut bytes = sim
         .file_contents(MachineId::FIRST, Path::new(&path))
@@ -135,7 +135,7 @@ fn look(sim: &Simulation) -> Seen {
 /// the offset on that was asked for.
 async fn read_each(reactor: &Reactor, options: DirectoryOptions) -> Vec<usize> {
     let (_directory, log) = open_with(reactor, options, config()).await.unwrap();
-    let refused = Rc::new(RefCell::new(Vec::new()));
+    let rejected = Rc::new(RefCell::new(Vec::new()));
     for offset in (0..BATCH_COUNT).flat_map(|offset| [offset, offset]) {
         let request = ReadRequest {
             offset: offset as i64,
@@ -144,7 +144,7 @@ async fn read_each(reactor: &Reactor, options: DirectoryOptions) -> Vec<usize> {
         };
         match log.read_cold(request).await {
             Ok(read) => {
-                let bytes = read.pieces.concat();
+                let bytes = read.chunks.concat();
                 let mut expected = offset;
                 for batch in BatchIter::new(&bytes, CrcCheck::Verify) {
                     assert_eq!(batch.base_offset, expected as i64, "asked for {offset}");
@@ -161,15 +161,15 @@ async fn read_each(reactor: &Reactor, options: DirectoryOptions) -> Vec<usize> {
             Err(LogError::Corrupt { path, .. }) => {
                 let segment = segment_path(offset / BATCHES_PER_SEGMENT);
                 assert_eq!(path, Path::new(&segment), "damage of {offset}");
-                refused.borrow_mut().push(offset);
+                rejected.borrow_mut().push(offset);
             }
             Err(error) => panic!("at {offset}: {error}"),
         }
     }
     log.stop().await.unwrap();
-    let mut refused = refused.take();
-    refused.dedup();
-    refused
+    let mut rejected = rejected.take();
+    rejected.dedup();
+    rejected
 }
 
 /// Writes a log, spoils the second segment and looks.
@@ -200,17 +200,17 @@ fn a_sound_log_is_served_and_verified() {
 }
 
 #[test]
-fn a_flipped_bit_is_refused_wherever_it_is() {
+fn a_flipped_bit_is_rejected_wherever_it_is() {
     // Offset, length, leader epoch apart, magic, CRC, last offset, records: one of each.
     for inside in [3, 10, 16, 18, 25, 61, 3000, UNIT - 1] {
-        let seen = seen_after(|sim| spoil(sim, 1, |bytes| bytes[2 * UNIT + inside] ^= 1));
+        let seen = seen_after(|sim| make_corrupt(sim, 1, |bytes| bytes[2 * UNIT + inside] ^= 1));
         assert_eq!(seen, one(10), "byte {inside}");
     }
 }
 
 /// Where the log ends nothing says that a batch is cut off, but that it was written.
 #[test]
-fn a_changed_length_in_the_newest_segment_is_refused() {
+fn a_changed_length_in_the_newest_segment_is_rejected() {
     const NEWEST: usize = SEGMENT_COUNT * BATCHES_PER_SEGMENT;
     for changed in [8, 9, 10, 11] {
         let sim = Simulation::new(SimOptions::with_seed(1));
@@ -230,8 +230,8 @@ fn a_changed_length_in_the_newest_segment_is_refused() {
             };
             log.read_cold(request).await
         });
-        let is_refused = matches!(&read, Err(LogError::Corrupt { path: p, .. }) if p == path);
-        assert!(is_refused, "byte {changed}: {read:?}");
+        let is_rejected = matches!(&read, Err(LogError::Corrupt { path: p, .. }) if p == path);
+        assert!(is_rejected, "byte {changed}: {read:?}");
     }
 }
 
@@ -283,7 +283,7 @@ fn a_changed_length_in_the_newest_segment_costs_no_more_than_a_read() {
 fn unchecked_a_flipped_bit_is_served() {
     let sim = Simulation::new(SimOptions::with_seed(1));
     write_log(&sim);
-    spoil(&sim, 1, |bytes| bytes[2 * UNIT + 3000] ^= 1);
+    make_corrupt(&sim, 1, |bytes| bytes[2 * UNIT + 3000] ^= 1);
     let served = sim.run(MachineId::FIRST, |reactor| async move {
         let options = DirectoryOptions {
             broken_rule: Some(BrokenRule::ServesUnchecked),
@@ -295,20 +295,20 @@ fn unchecked_a_flipped_bit_is_served() {
             size_max: 1,
             end_bound: BATCH_COUNT as i64,
         };
-        log.read_cold(request).await.unwrap().pieces.concat()
+        log.read_cold(request).await.unwrap().chunks.concat()
     });
     assert!(!served.windows(VALUE_SIZE).any(|part| part == value(10)));
 }
 
 #[test]
-fn a_lost_write_is_refused() {
+fn a_lost_write_is_rejected() {
     // The unit is still what it was before: zeros.
-    let seen = seen_after(|sim| spoil(sim, 1, |bytes| bytes[unit(3)].fill(0)));
+    let seen = seen_after(|sim| make_corrupt(sim, 1, |bytes| bytes[unit(3)].fill(0)));
     assert_eq!(seen, one(11));
 }
 
 #[test]
-fn a_misdirected_write_is_refused() {
+fn a_misdirected_write_is_rejected() {
     // The batch of another offset, with a good CRC: of this segment, and of another.
     for from in [14, 20] {
         let seen = seen_after(|sim| {
@@ -317,14 +317,14 @@ fn a_misdirected_write_is_refused() {
                 .file_contents(MachineId::FIRST, Path::new(&path))
                 .unwrap();
             let batch = other[unit(from % BATCHES_PER_SEGMENT)].to_vec();
-            spoil(sim, 1, |bytes| bytes[unit(4)].copy_from_slice(&batch));
+            make_corrupt(sim, 1, |bytes| bytes[unit(4)].copy_from_slice(&batch));
         });
         assert_eq!(seen, one(12), "from {from}");
     }
 }
 
 #[test]
-fn a_segment_that_became_shorter_is_refused_where_it_ends() {
+fn a_segment_that_became_shorter_is_rejected_where_it_ends() {
     let seen = seen_after(|sim| {
         let path = segment_path(1);
         let bytes = sim

@@ -47,7 +47,7 @@ fn start_frail(sim: &Simulation) -> (ProcessId, Ends) {
     let ended = Rc::clone(&ends);
     let note = move |end| ended.borrow_mut().push(end);
     let started = launch(sim, SHARD_COUNT.into(), &settings, note);
-    assert_eq!(started.refusal, None);
+    assert_eq!(started.rejection, None);
     (started.process, ends)
 }
 
@@ -82,7 +82,7 @@ fn a_first_start_that_ended_halfway_goes_on() {
     });
     let settings = ["listeners=PLAINTEXT://127.0.0.1:9092", TWO];
     let started = launch(&sim, SHARD_COUNT.into(), &settings, |_| {});
-    let said = started.refusal.expect("it has no second directory");
+    let said = started.rejection.expect("it has no second directory");
     assert!(said.contains("/second"), "{said}");
     sim.run_until(|sim| !sim.is_running(started.process));
     assert_eq!(formatted(&sim), [true, false]);
@@ -165,16 +165,16 @@ pub(crate) async fn delete_before(reactor: &Reactor, partition: i32, offset: i64
 /// Checkpoints of a log are wanted, and records come, as the first one fails: between the failure
 /// and word of it the records must not be taken for appended.
 #[test]
-fn records_that_come_as_a_log_fails_are_refused() {
+fn records_that_come_as_a_log_fails_are_rejected() {
     const IN_FLIGHT: usize = 20;
     const DELETIONS: i64 = 16;
     const ROUNDS: usize = 20;
-    let mut refused = 0;
+    let mut rejected = 0;
     for seed in 0..20 {
         let sim = Rc::new(world(seed, &["/second"]));
         start_broker(&sim, 1, &[TWO]);
         let world = Rc::clone(&sim);
-        refused += sim.run(MachineId::FIRST, |reactor| async move {
+        rejected += sim.run(MachineId::FIRST, |reactor| async move {
             let mut client = Client::connect(&reactor, 1).await;
             let partition = partitions_in(&world, "/second")[0];
             for _ in 0..DELETIONS {
@@ -190,15 +190,15 @@ fn records_that_come_as_a_log_fails_are_refused() {
                     reactor.spawn(delete)
                 })
                 .collect();
-            let mut refused = 0;
+            let mut rejected = 0;
             for _ in 0..ROUNDS {
                 for _ in 0..IN_FLIGHT {
                     client.send_produce(partition, 100).await;
                 }
                 for _ in 0..IN_FLIGHT {
                     match client.produced().await {
-                        ErrorCode::None => assert_eq!(refused, 0, "seed {seed}"),
-                        ErrorCode::KafkaStorageError => refused += 1,
+                        ErrorCode::None => assert_eq!(rejected, 0, "seed {seed}"),
+                        ErrorCode::KafkaStorageError => rejected += 1,
                         other => panic!("seed {seed}: {other:?}"),
                     }
                 }
@@ -206,10 +206,10 @@ fn records_that_come_as_a_log_fails_are_refused() {
             for deleted in deleting {
                 deleted.await;
             }
-            refused
+            rejected
         });
     }
-    assert!(refused > 0, "no log has failed while records came");
+    assert!(rejected > 0, "no log has failed while records came");
 }
 
 #[test]
@@ -331,12 +331,12 @@ fn told_as_the_metadata_fail<F: Future<Output = Vec<ErrorCode>> + 'static>(
 }
 
 #[test]
-fn changes_that_wait_when_the_metadata_fail_are_answered() {
+fn changes_that_wait_when_the_metadata_fail_get_responses() {
     let told = told_as_the_metadata_fail(|mut frames, number| async move {
         let request = create_request(&format!("topic-{number}"), 1);
         frames.send(CREATE_VERSION, &request).await;
-        let answer = frames.receive::<CreateTopicsRequest>(CREATE_VERSION).await;
-        let error = answer.map(|answer| ErrorCode::from_code(answer.topics[0].error_code));
+        let response = frames.receive::<CreateTopicsRequest>(CREATE_VERSION).await;
+        let error = response.map(|response| ErrorCode::from_code(response.topics[0].error_code));
         error.into_iter().collect()
     });
     assert_eq!(told, vec![ErrorCode::KafkaStorageError; told.len()]);
@@ -357,7 +357,7 @@ fn producers_that_wait_when_the_metadata_fail_are_told_to_ask_again() {
                 return errors;
             }
             match frames.receive::<InitProducerIdRequest>(VERSION).await {
-                Some(answer) => errors.push(ErrorCode::from_code(answer.error_code)),
+                Some(response) => errors.push(ErrorCode::from_code(response.error_code)),
                 None => return errors,
             }
         }

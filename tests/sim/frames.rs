@@ -43,7 +43,7 @@ pub(crate) fn start_broker(sim: &Simulation, shard_count: usize, more: &[&str]) 
     let settings: Vec<&str> = SMALL.iter().chain(more).copied().collect();
     let well = |end: Result<(), ShardError>| end.expect("the shard ends well");
     let started = launch(sim, shard_count, &settings, well);
-    if let Some(error) = started.refusal {
+    if let Some(error) = started.rejection {
         panic!("the broker does not start: {error}");
     }
     started.stop
@@ -72,7 +72,7 @@ pub(crate) struct Started {
     pub(crate) process: ProcessId,
     pub(crate) stop: StopSignal,
     /// Why it does not serve.
-    pub(crate) refusal: Option<String>,
+    pub(crate) rejection: Option<String>,
 }
 
 /// Starts a broker with these settings alone and runs the world until clients can connect or it has
@@ -97,11 +97,11 @@ pub(crate) fn launch(
         async move { on_end(run_shard(reactor, plan).await) }
     });
     sim.run_until(|_| reported.lock().unwrap().is_some());
-    let refusal = reported.lock().unwrap().take().flatten();
+    let rejection = reported.lock().unwrap().take().flatten();
     Started {
         process,
         stop,
-        refusal,
+        rejection,
     }
 }
 
@@ -189,9 +189,9 @@ pub(crate) async fn scrape(reactor: &Reactor) -> Exposition {
     let (mut reader, mut writer, _closer) = stream.expect("pages").split().unwrap();
     let request = Bytes::from_static(b"GET /metrics HTTP/1.1\r\n\r\n");
     writer.send(&[request]).await.unwrap();
-    let mut answer = BytesMut::new();
-    while reader.read(&mut answer, 64 << 10).await.unwrap() > 0 {}
-    let answer = std::str::from_utf8(&answer).unwrap();
-    let (_, text) = answer.split_once("\r\n\r\n").expect("a head and a body");
+    let mut response = BytesMut::new();
+    while reader.read(&mut response, 64 << 10).await.unwrap() > 0 {}
+    let response = std::str::from_utf8(&response).unwrap();
+    let (_, text) = response.split_once("\r\n\r\n").expect("a head and a body");
     Exposition::parse(text)
 }

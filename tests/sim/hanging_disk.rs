@@ -276,26 +276,29 @@ async fn write_to_both(
         request.topic_data[0].partition_data.extend(data);
         client.frames.send(PRODUCE_VERSION, &request).await;
     }
-    let answers = async {
+    let responses = async {
         let mut outcomes = Vec::new();
         for _ in sequences {
-            let answer = client.frames.receive::<ProduceRequest>(PRODUCE_VERSION);
-            let answer = answer.await.expect("an answer");
+            let response = client.frames.receive::<ProduceRequest>(PRODUCE_VERSION);
+            let response = response.await.expect("an answer");
             let of = |index: usize| {
-                let answer = &answer.responses[0].partition_responses[index];
-                (ErrorCode::from_code(answer.error_code), answer.base_offset)
+                let response = &response.responses[0].partition_responses[index];
+                (
+                    ErrorCode::from_code(response.error_code),
+                    response.base_offset,
+                )
             };
             outcomes.push([of(0), of(1)]);
         }
         outcomes
     };
-    reactor.timeout(patience, answers).await
+    reactor.timeout(patience, responses).await
 }
 
 #[test]
 fn who_writes_to_both_disks_is_acknowledged_by_the_one_that_works() {
     const LATE: (ErrorCode, i64) = (ErrorCode::RequestTimedOut, -1);
-    const REFUSED: (ErrorCode, i64) = (ErrorCode::NotEnoughReplicas, -1);
+    const REJECTED: (ErrorCode, i64) = (ErrorCode::NotEnoughReplicas, -1);
     let at = |offset| (ErrorCode::None, offset);
     let sim = Rc::new(world(1, &["/second"]));
     start_broker(&sim, 1, &[TWO]);
@@ -311,7 +314,7 @@ fn who_writes_to_both_disks_is_acknowledged_by_the_one_that_works() {
         let sent = write_to_both((&reactor, &mut client), both, 1..3, 2 * REQUEST_TIMEOUT).await;
         assert_eq!(sent, Some(vec![[at(1), LATE], [at(2), LATE]]));
         let sent = write_to_both((&reactor, &mut client), both, 1..5, soon).await;
-        let expected = (1..5).map(|offset| [at(offset), REFUSED]).collect();
+        let expected = (1..5).map(|offset| [at(offset), REJECTED]).collect();
         assert_eq!(sent, Some(expected));
         // Nothing is lost, and nothing there twice.
         reactor.sleep(HANGS_FOR).await;

@@ -26,7 +26,7 @@ fn an_idle_broker_with_32_shards_and_8_log_directories_rarely_wakes() {
         "shard.journal.bytes=1048576",
     ];
     let broker = launch(&sim, 32, &settings, |end| end.unwrap());
-    assert_eq!(broker.refusal, None);
+    assert_eq!(broker.rejection, None);
     sim.run(FIRST, |reactor| async move {
         let mut client = Client::connect(&reactor, 1).await;
         for partition in 0..8 {

@@ -30,8 +30,8 @@ async fn ask(frames: &mut Frames, partition: i32, who: BrokerId, timestamp: i64)
     let request = ListOffsetsRequest::default()
         .with_replica_id(who)
         .with_topics(vec![topic]);
-    let answer = frames.call(VERSION, &request).await;
-    answer.topics[0].partitions[0].offset
+    let response = frames.call(VERSION, &request).await;
+    response.topics[0].partitions[0].offset
 }
 
 /// In a topic that is written all the time some record always waits.

@@ -24,7 +24,7 @@ const DIRECTORIES: [&str; 2] = ["/first", "/second"];
 fn start(sim: &Simulation) -> ProcessId {
     let settings = ["listeners=PLAINTEXT://127.0.0.1:9092", TWO];
     let started = launch(sim, 1, &settings, |_| {});
-    assert_eq!(started.refusal, None);
+    assert_eq!(started.rejection, None);
     started.process
 }
 

@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use ringlog_runtime::io::sim::{FaultPlan, MachineId, ProcessId, Random, SimOptions, Simulation};
 use ringlog_simulator::sim::Tally;
-use ringlog_storage::log::{BrokenRule, Landmark, LogDirectory, LogError};
+use ringlog_storage::log::{BrokenRule, CoveragePoint, LogDirectory, LogError};
 use ringlog_storage::log::{Journals, SpaceBudget};
 
 use crate::{from_env, run_sample, seeds};
@@ -33,11 +33,11 @@ const STEP_COUNT_MAX: u64 = 300_000;
 const RESTARTS_MAX: u64 = 5_000;
 
 /// The log's own rare states; the others are the broker's.
-const LANDMARKS: [Landmark; 4] = [
-    Landmark::TornTail,
-    Landmark::RollDuringFlush,
-    Landmark::CheckpointDuringRoll,
-    Landmark::ColdRead,
+const COVERAGE_POINTS: [CoveragePoint; 4] = [
+    CoveragePoint::TornTail,
+    CoveragePoint::RollDuringFlush,
+    CoveragePoint::CheckpointDuringRoll,
+    CoveragePoint::ColdRead,
 ];
 
 /// What nearly every range of so many seeds has; `tests/long/sim` asks for all.
@@ -49,11 +49,11 @@ const COMMON_STATES: [&str; 8] = [
     "segment write with RWF_DSYNC",
     "journal: small batch",
     "journal: medium batch",
-    START_REFUSED,
+    START_REJECTED,
 ];
 
 const RECOVERY_INSIDE_RECOVERY: &str = "recovery inside recovery";
-const START_REFUSED: &str = "start refused after a failed flush";
+const START_REJECTED: &str = "start refused after a failed flush";
 
 /// What a seed has shown.
 #[derive(Default)]
@@ -143,7 +143,7 @@ pub(crate) fn run_seed_with(
     check_a_last_time(&sim, &shared);
     let mut tally = tally(&sim, &shared);
     tally.add(RECOVERY_INSIDE_RECOVERY, recoveries_inside);
-    tally.add(START_REFUSED, refusals);
+    tally.add(START_REJECTED, refusals);
     Outcome {
         trace_hash: sim.trace_hash(),
         trace: sim.trace_text(),
@@ -169,10 +169,10 @@ fn end(sim: &Simulation, shared: &Shared, process: ProcessId, ending: Ending) {
 fn tally(sim: &Simulation, shared: &Shared) -> Tally {
     let mut tally = Tally::default();
     tally.add_disk_faults(&sim.fault_counts());
-    for landmark in LANDMARKS {
-        tally.add(landmark.name(), shared.landmarks.count(landmark));
+    for point in COVERAGE_POINTS {
+        tally.add(point.name(), shared.coverage.count(point));
     }
-    for (name, count) in shared.landmarks.path_counts() {
+    for (name, count) in shared.coverage.path_counts() {
         tally.add(name, count);
     }
     tally

@@ -92,7 +92,7 @@ fn a_change_that_was_seen_on_one_shard_is_seen_on_all() {
 fn a_stop_beside_a_slow_disk_makes_no_change_that_still_waits() {
     let sim = Simulation::new(SimOptions::with_seed(12));
     let started = try_start_broker(&sim, 1);
-    assert_eq!(started.refusal, None);
+    assert_eq!(started.rejection, None);
     sim.delay_disk(MachineId::FIRST, DiskFault::Flush, FLUSH_DELAY);
     for number in 0..WAITING_COUNT {
         sim.start(MachineId::FIRST, 1, move |reactor| async move {
@@ -133,9 +133,9 @@ fn producers_that_come_together_get_their_ids_together() {
             asking.push(reactor.spawn(async move {
                 let request = InitProducerIdRequest::default().with_transactional_id(None);
                 let mut frames = Frames::connect(&own).await;
-                let answer = frames.call(INIT_VERSION, &request).await;
-                assert_eq!(answer.error_code, 0);
-                answer.producer_id.0
+                let response = frames.call(INIT_VERSION, &request).await;
+                assert_eq!(response.error_code, 0);
+                response.producer_id.0
             }));
         }
         let mut ids = BTreeSet::new();
@@ -170,8 +170,8 @@ fn a_client_that_reads_nothing_holds_up_no_other_producer() {
         reactor.sleep(Duration::from_secs(1)).await;
         let mut frames = Frames::connect(&reactor).await;
         let asked = frames.call(INIT_VERSION, &request);
-        let answer = reactor.timeout(SOON, asked).await.expect("it has waited");
-        assert_eq!(answer.error_code, 0);
+        let response = reactor.timeout(SOON, asked).await.expect("it has waited");
+        assert_eq!(response.error_code, 0);
     });
 }
 
@@ -204,6 +204,9 @@ fn a_snapshot_replaces_the_metadata_log_and_is_verified() {
     );
     sim.power_cut(machine);
     assert!(sim.corrupt(machine, &directory.join("ringlog-snapshot"), 40));
-    let refusal = try_start_broker(&sim, 1).refusal.unwrap();
-    assert!(refusal.contains("ringlog-snapshot is corrupt"), "{refusal}");
+    let rejection = try_start_broker(&sim, 1).rejection.unwrap();
+    assert!(
+        rejection.contains("ringlog-snapshot is corrupt"),
+        "{rejection}"
+    );
 }

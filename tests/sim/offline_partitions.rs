@@ -17,7 +17,7 @@ use crate::stages::Client;
 const SHARD_COUNT: u16 = 2;
 
 /// The partition that is damaged.
-const DAMAGED: i32 = 3;
+const CORRUPT: i32 = 3;
 
 const SEGMENT: &str = "00000000000000000000.log";
 const METADATA: &str = "partition.metadata";
@@ -25,7 +25,7 @@ const FOREIGN: &[u8] = b"version: 0\ntopic_id: VIkcWjH_TJ2tpHVO8qK7iA\n";
 
 fn path(file: &str) -> PathBuf {
     Path::new("/data")
-        .join(format!("stages-{DAMAGED}"))
+        .join(format!("stages-{CORRUPT}"))
         .join(file)
 }
 
@@ -43,7 +43,7 @@ fn works_anew(file: &str, contents: &[u8], interferes: impl FnOnce(&Simulation))
     let stop = start_broker(&sim, SHARD_COUNT.into(), &[]);
     sim.run(MachineId::FIRST, |reactor| async move {
         let mut client = Client::connect(&reactor, SHARD_COUNT).await;
-        client.produce(DAMAGED, 10_000).await;
+        client.produce(CORRUPT, 10_000).await;
     });
     stop.set();
     sim.run_for(Duration::from_secs(30));
@@ -52,23 +52,23 @@ fn works_anew(file: &str, contents: &[u8], interferes: impl FnOnce(&Simulation))
     start_broker(&sim, SHARD_COUNT.into(), &[]);
     sim.run(MachineId::FIRST, |reactor| async move {
         let mut client = Client::connect_again(&reactor, SHARD_COUNT).await;
-        let error = client.try_produce(DAMAGED, 100).await;
+        let error = client.try_produce(CORRUPT, 100).await;
         assert_eq!(error, ErrorCode::KafkaStorageError);
-        assert_eq!(client.leaderless().await, [DAMAGED]);
+        assert_eq!(client.leaderless().await, [CORRUPT]);
     });
     interferes(&sim);
     sim.run(MachineId::FIRST, |reactor| async move {
         delete_topic(&reactor).await;
         let mut client = Client::connect(&reactor, SHARD_COUNT).await;
-        for partition in (0..8).filter(|&partition| partition != DAMAGED) {
+        for partition in (0..8).filter(|&partition| partition != CORRUPT) {
             client.produce(partition, 100).await;
         }
-        client.try_produce(DAMAGED, 100).await == ErrorCode::None
+        client.try_produce(CORRUPT, 100).await == ErrorCode::None
     })
 }
 
 #[test]
-fn a_topic_with_a_damaged_segment_can_be_made_anew() {
+fn a_topic_with_a_corrupt_segment_can_be_made_anew() {
     assert!(works_anew(SEGMENT, b"", |_| {}));
 }
 
@@ -94,7 +94,7 @@ fn a_partition_on_another_disk_than_its_directory_is_offline_and_stays_as_it_is(
     let stop = start_broker(&sim, SHARD_COUNT.into(), &[]);
     sim.run(MachineId::FIRST, |reactor| async move {
         let mut client = Client::connect(&reactor, SHARD_COUNT).await;
-        client.produce(DAMAGED, 10_000).await;
+        client.produce(CORRUPT, 10_000).await;
     });
     stop.set();
     sim.run_for(Duration::from_secs(30));
@@ -108,9 +108,9 @@ fn a_partition_on_another_disk_than_its_directory_is_offline_and_stays_as_it_is(
     start_broker(&sim, SHARD_COUNT.into(), &[]);
     sim.run(MachineId::FIRST, |reactor| async move {
         let mut client = Client::connect_again(&reactor, SHARD_COUNT).await;
-        let error = client.try_produce(DAMAGED, 100).await;
+        let error = client.try_produce(CORRUPT, 100).await;
         assert_eq!(error, ErrorCode::KafkaStorageError);
-        client.produce(DAMAGED + 1, 100).await;
+        client.produce(CORRUPT + 1, 100).await;
     });
     assert!(contents(&sim) == before, "it was changed");
 }
@@ -131,15 +131,15 @@ fn a_deleted_topic_frees_its_damaged_partition_on_a_full_disk() {
     stop.set();
     sim.run_for(Duration::from_secs(30));
     let there = partitions_in(&sim, "/second");
-    let (damaged, filled) = (there[0], there[1]);
-    let segment = format!("/second/stages-{damaged}/{SEGMENT}");
+    let (corrupted, filled) = (there[0], there[1]);
+    let segment = format!("/second/stages-{corrupted}/{SEGMENT}");
     let put = sim.put_file(MachineId::FIRST, Path::new(&segment), b"");
     put.unwrap();
     start_broker(&sim, SHARD_COUNT.into(), &[TWO]);
     let world = Rc::clone(&sim);
     sim.run(MachineId::FIRST, |reactor| async move {
         let mut client = Client::connect_again(&reactor, SHARD_COUNT).await;
-        let error = client.try_produce(damaged, 100).await;
+        let error = client.try_produce(corrupted, 100).await;
         assert_eq!(error, ErrorCode::KafkaStorageError);
         world.set_disk_capacity(MachineId::FIRST, 0);
         while client.try_produce(filled, 900_000).await == ErrorCode::None {}

@@ -72,9 +72,9 @@ impl Writer {
             .with_timeout_ms(30_000)
             .with_topic_data(vec![topic]);
         let response = self.frames.call(9, &request).await;
-        let answer = &response.responses[0].partition_responses[0];
-        assert_eq!(ErrorCode::from_code(answer.error_code), ErrorCode::None);
-        answer.base_offset
+        let reply = &response.responses[0].partition_responses[0];
+        assert_eq!(ErrorCode::from_code(reply.error_code), ErrorCode::None);
+        reply.base_offset
     }
 
     async fn known_producers(&mut self) -> Vec<i64> {

@@ -118,8 +118,8 @@ fn answers_that_are_not_read_hold_memory_and_do_not_keep_it() {
         let mut stuck = fill_memory(&reactor).await;
         let asked = reactor.now();
         let mut other = Frames::connect(&reactor).await;
-        let answer = other.call(FIND_VERSION, &many_keys()).await;
-        assert_eq!(answer.coordinators.len(), 40_000);
+        let response = other.call(FIND_VERSION, &many_keys()).await;
+        assert_eq!(response.coordinators.len(), 40_000);
         let waited = reactor.now().since(asked);
         assert!(waited > seconds(10), "all answers were in memory");
         assert!(waited < seconds(40), "it waited {waited:?}");
@@ -128,7 +128,7 @@ fn answers_that_are_not_read_hold_memory_and_do_not_keep_it() {
 }
 
 #[test]
-fn an_answer_that_is_not_read_holds_no_more_than_its_size() {
+fn a_response_that_is_not_read_holds_no_more_than_its_size() {
     let sim = new_world();
     start_broker(&sim, 1, &["connections.max.idle.ms=-1"]);
     sim.run(MachineId::FIRST, |reactor| async move {
@@ -137,14 +137,14 @@ fn an_answer_that_is_not_read_holds_no_more_than_its_size() {
         reactor.sleep(seconds(1)).await;
         let mut other = Frames::connect(&reactor).await;
         let request = many_keys();
-        let answer = other.call(FIND_VERSION, &request);
-        let answer = reactor.timeout(seconds(1), answer).await;
-        assert!(answer.is_some(), "it waits for memory that nobody uses");
+        let response = other.call(FIND_VERSION, &request);
+        let response = reactor.timeout(seconds(1), response).await;
+        assert!(response.is_some(), "it waits for memory that nobody uses");
     });
 }
 
 #[test]
-fn who_reads_an_answer_bit_by_bit_does_not_keep_its_memory() {
+fn who_reads_a_response_bit_by_bit_does_not_keep_its_memory() {
     let sim = new_world();
     start_broker(&sim, 1, &["connections.max.idle.ms=-1"]);
     sim.run(MachineId::FIRST, |reactor| async move {
@@ -156,14 +156,14 @@ fn who_reads_an_answer_bit_by_bit_does_not_keep_its_memory() {
         }
         let mut other = Frames::connect(&reactor).await;
         let request = many_keys();
-        let answer = other.call(FIND_VERSION, &request);
-        let answer = reactor.timeout(seconds(60), answer).await;
-        assert!(answer.is_some(), "it waits as long as the others like");
+        let response = other.call(FIND_VERSION, &request);
+        let response = reactor.timeout(seconds(60), response).await;
+        assert!(response.is_some(), "it waits as long as the others like");
     });
 }
 
 #[test]
-fn who_reads_slowly_but_steadily_gets_its_answer_while_others_wait() {
+fn who_reads_slowly_but_steadily_gets_its_response_while_others_wait() {
     let sim = new_world();
     start_broker(&sim, 1, &["connections.max.idle.ms=-1"]);
     sim.run(MachineId::FIRST, |reactor| async move {
@@ -209,9 +209,9 @@ fn two_who_read_slowly_do_not_hold_up_who_polls_many_partitions() {
             let next = FetchRequest::default()
                 .with_session_id(opened.session_id)
                 .with_session_epoch(epoch);
-            let answer = client.frames.call(FETCH_VERSION, &next);
-            let answer = reactor.timeout(seconds(5), answer).await;
-            let error = answer.expect("it waits for the others").error_code;
+            let response = client.frames.call(FETCH_VERSION, &next);
+            let response = reactor.timeout(seconds(5), response).await;
+            let error = response.expect("it waits for the others").error_code;
             assert_eq!(error, 0, "no room after {epoch} s");
         }
     });
@@ -271,9 +271,9 @@ fn many_small_requests_whose_answers_are_not_read_give_way_too() {
         let request = MetadataRequest::default()
             .with_topics(Some(topics.collect()))
             .with_allow_auto_topic_creation(false);
-        let answer = client.call(METADATA_VERSION, &request);
-        let answer = reactor.timeout(seconds(40), answer).await;
-        assert_eq!(answer.expect("it waits for the others").topics.len(), 40);
+        let response = client.call(METADATA_VERSION, &request);
+        let response = reactor.timeout(seconds(40), response).await;
+        assert_eq!(response.expect("it waits for the others").topics.len(), 40);
     });
 }
 
@@ -350,7 +350,7 @@ fn who_waits_for_other_memory_than_an_upload_has_does_not_close_it() {
 }
 
 #[test]
-fn who_waits_for_other_memory_than_an_answer_has_does_not_close_its_connection() {
+fn who_waits_for_other_memory_than_a_response_has_does_not_close_its_connection() {
     let sim = new_world();
     start_broker(&sim, 1, &LARGE_REQUESTS);
     sim.run(MachineId::FIRST, |reactor| async move {
@@ -559,9 +559,9 @@ fn a_small_long_poll_goes_on_while_its_memory_would_help_nobody() {
         reactor.sleep(Duration::from_millis(100)).await;
         let second = reactor.spawn(upload(reactor.clone(), 16 * MIB, 16 * MIB));
         assert!(first.await && second.await);
-        let answer = client.frames.receive_frame();
-        let answer = reactor.timeout(seconds(1), answer).await;
-        assert_eq!(answer, None, "it was ended");
+        let response = client.frames.receive_frame();
+        let response = reactor.timeout(seconds(1), response).await;
+        assert_eq!(response, None, "it was ended");
     });
 }
 

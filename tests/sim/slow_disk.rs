@@ -46,7 +46,7 @@ async fn unwritten(reactor: &Reactor) -> f64 {
 }
 
 /// Sends until the broker takes no more for half a second; how many requests it took.
-async fn send_unanswered(reactor: &Reactor, mut client: Client) -> u32 {
+async fn send_one_way(reactor: &Reactor, mut client: Client) -> u32 {
     let sent = Rc::new(Cell::new(0));
     let mut request = client.produce_request(client.near, RECORD_SIZE);
     request.acks = 0;
@@ -70,7 +70,7 @@ fn what_nobody_waits_for_takes_no_more_memory_than_requests_may() {
     let sim = world_with_a_slow_disk();
     sim.run(MachineId::FIRST, |reactor| async move {
         let client = Client::connect(&reactor, 1).await;
-        let sent = send_unanswered(&reactor, client).await;
+        let sent = send_one_way(&reactor, client).await;
         assert!(
             sent > 10,
             "a slow disk is no reason to take nothing: {sent}"
@@ -84,7 +84,7 @@ fn what_nobody_waits_for_takes_no_more_memory_than_requests_may() {
 }
 
 #[test]
-fn who_waits_for_no_answer_is_held_back_and_not_closed() {
+fn who_waits_for_no_response_is_held_back_and_not_closed() {
     const REQUESTS: i64 = 60;
     let sim = world_with_a_slow_disk();
     sim.run(MachineId::FIRST, |reactor| async move {
@@ -96,8 +96,8 @@ fn who_waits_for_no_answer_is_held_back_and_not_closed() {
         }
         request.acks = 1;
         request.timeout_ms = 60_000;
-        let answer = client.frames.call(PRODUCE_VERSION, &request).await;
-        let last = &answer.responses[0].partition_responses[0];
+        let response = client.frames.call(PRODUCE_VERSION, &request).await;
+        let last = &response.responses[0].partition_responses[0];
         assert_eq!((last.error_code, last.base_offset), (0, REQUESTS));
     });
 }
@@ -146,10 +146,13 @@ fn sent_to_a_disk_that_comes_back(batches: &[(i16, i32)]) -> Vec<(ErrorCode, i64
         }
         let mut outcomes = Vec::new();
         for _ in batches {
-            let answer = sender.frames.receive::<ProduceRequest>(PRODUCE_VERSION);
-            let answer = answer.await.expect("an answer");
-            let answer = &answer.responses[0].partition_responses[0];
-            outcomes.push((ErrorCode::from_code(answer.error_code), answer.base_offset));
+            let response = sender.frames.receive::<ProduceRequest>(PRODUCE_VERSION);
+            let response = response.await.expect("an answer");
+            let response = &response.responses[0].partition_responses[0];
+            outcomes.push((
+                ErrorCode::from_code(response.error_code),
+                response.base_offset,
+            ));
         }
         outcomes
     })
@@ -170,7 +173,7 @@ fn a_new_producers_second_batch_is_not_taken_before_its_first() {
 }
 
 #[test]
-fn a_new_producers_first_batch_is_taken_after_its_second_was_refused() {
+fn a_new_producers_first_batch_is_taken_after_its_second_was_rejected() {
     // The first had been refused for its size, and comes in parts.
     let outcomes = sent_to_a_disk_that_comes_back(&[(0, 1), (0, 0), (0, 1)]);
     assert_eq!(outcomes, [LATE, STORED[0], STORED[1]]);
@@ -208,11 +211,11 @@ fn requests_that_time_out_again_and_again_take_no_more_memory_each_time() {
                 client.frames.send(PRODUCE_VERSION, &request).await;
             }
             for client in &mut clients {
-                let answer = client
+                let response = client
                     .frames
                     .receive::<kafka_protocol::messages::ProduceRequest>(PRODUCE_VERSION);
-                let answer = answer.await.expect("an answer");
-                let code = answer.responses[0].partition_responses[0].error_code;
+                let response = response.await.expect("an answer");
+                let code = response.responses[0].partition_responses[0].error_code;
                 timed_out += u32::from(is_late(ErrorCode::from_code(code)));
             }
             largest = largest.max(unwritten(&reactor).await);

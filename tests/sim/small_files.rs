@@ -11,7 +11,7 @@ use crate::frames::{start_broker, try_start_broker};
 use crate::stages::Client;
 
 /// The partition whose files are damaged.
-const DAMAGED: i32 = 3;
+const CORRUPT: i32 = 3;
 
 /// Bits of a letter of base64: one of them flipped is mostly another letter.
 const BITS: [u8; 3] = [1, 2, 4];
@@ -53,17 +53,17 @@ fn written() -> Simulation {
 /// What comes of a start: what a reader of the damaged partition gets, or why there is none.
 fn try_read(sim: &Simulation) -> Result<(ErrorCode, bool), String> {
     let started = try_start_broker(sim, 1);
-    if let Some(refusal) = started.refusal {
+    if let Some(rejection) = started.rejection {
         sim.run_until(|sim| !sim.is_running(started.process));
-        return Err(refusal);
+        return Err(rejection);
     }
     let read = sim.run(MachineId::FIRST, |reactor| async move {
         let mut client = Client::connect_again(&reactor, 1).await;
-        for partition in (0..8).filter(|&partition| partition != DAMAGED) {
+        for partition in (0..8).filter(|&partition| partition != CORRUPT) {
             let read = client.try_fetch(partition).await;
             assert_eq!(read, (ErrorCode::None, true), "{partition}");
         }
-        client.try_fetch(DAMAGED).await
+        client.try_fetch(CORRUPT).await
     });
     stop(sim, &started.stop);
     Ok(read)
@@ -75,7 +75,7 @@ fn read_after_start(sim: &Simulation) -> (ErrorCode, bool) {
     let read = sim.run(MachineId::FIRST, |reactor| async move {
         let mut client = Client::connect_again(&reactor, 1).await;
         assert_eq!(client.try_fetch(0).await, (ErrorCode::None, true));
-        client.try_fetch(DAMAGED).await
+        client.try_fetch(CORRUPT).await
     });
     stop(sim, &broker);
     read
@@ -86,9 +86,9 @@ fn a_flipped_bit_in_the_topic_id_costs_no_record() {
     let sim = written();
     let sound = contents(&sim, TOPIC_ID).unwrap();
     for (position, bit) in (0..sound.len()).zip(BITS.iter().cycle()) {
-        let mut damaged = sound.clone();
-        damaged[position] ^= bit;
-        put(&sim, TOPIC_ID, &damaged);
+        let mut corrupted = sound.clone();
+        corrupted[position] ^= bit;
+        put(&sim, TOPIC_ID, &corrupted);
         let read = read_after_start(&sim);
         assert_eq!(read, (ErrorCode::None, true), "byte {position}");
         assert_eq!(contents(&sim, TOPIC_ID).as_ref(), Some(&sound));
@@ -126,9 +126,9 @@ fn without_the_metadata_log_nothing_starts_and_nothing_is_put_aside() {
     };
     rename("__cluster_metadata-0", "kept");
     for _ in 0..2 {
-        let refusal = try_read(&sim).expect_err("it does not know its topics");
+        let rejection = try_read(&sim).expect_err("it does not know its topics");
         for told in ["/data", "__cluster_metadata-0", "restore"] {
-            assert!(refusal.contains(told), "{refusal}");
+            assert!(rejection.contains(told), "{rejection}");
         }
     }
     rename("__cluster_metadata-0", "empty");
@@ -165,14 +165,14 @@ fn no_flipped_bit_takes_a_record_without_a_word() {
         let used = (0..sound.len()).filter(|&position| sound[position] != 0);
         for (position, bit) in used.step_by(step).zip(BITS.iter().cycle()) {
             let sim = written();
-            let mut damaged = sound.clone();
-            damaged[position] ^= bit;
-            put(&sim, file, &damaged);
+            let mut corrupted = sound.clone();
+            corrupted[position] ^= bit;
+            put(&sim, file, &corrupted);
             let what = format!("byte {position} of {file}");
             match try_read(&sim) {
                 Ok((ErrorCode::None, has_records)) => assert!(has_records, "{what}"),
                 Ok(read) => panic!("{what}: {read:?}"),
-                Err(refusal) => assert!(refusal.contains(named), "{what}: {refusal}"),
+                Err(rejection) => assert!(rejection.contains(named), "{what}: {rejection}"),
             }
         }
     }

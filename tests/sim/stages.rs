@@ -153,9 +153,9 @@ impl Client {
 
     /// The answer to a record that was sent.
     pub(crate) async fn produced(&mut self) -> ErrorCode {
-        let answer = self.frames.receive::<ProduceRequest>(PRODUCE_VERSION).await;
-        let answer = answer.expect("an answer");
-        ErrorCode::from_code(answer.responses[0].partition_responses[0].error_code)
+        let response = self.frames.receive::<ProduceRequest>(PRODUCE_VERSION).await;
+        let response = response.expect("an answer");
+        ErrorCode::from_code(response.responses[0].partition_responses[0].error_code)
     }
 
     /// The shard that owns a partition of the topic.
@@ -397,15 +397,15 @@ fn memory_that_another_connection_has() {
                 client.frames.send(0, &ApiVersionsRequest::default()).await;
                 reactor.sleep(INJECTED).await;
                 drop(greedy);
-                let answer = client.frames.receive::<ApiVersionsRequest>(0).await;
-                assert!(answer.is_some());
+                let response = client.frames.receive::<ApiVersionsRequest>(0).await;
+                assert!(response.is_some());
             }
         },
     );
 }
 
 #[test]
-fn an_answer_behind_a_slower_one() {
+fn a_response_behind_a_slower_one() {
     // The slower one is a produce, whose own time is that of its flush.
     let hits = [("ApiVersions", "reply_queue"), ("Produce", "flush")];
     let inject = |sim: &Simulation| sim.delay_disk(MachineId::FIRST, DiskFault::Flush, INJECTED);
@@ -433,8 +433,8 @@ fn a_client_that_reads_late() {
                 let request = client.fetch_request(20, Duration::ZERO);
                 client.frames.send(FETCH_VERSION, &request).await;
                 reactor.sleep(INJECTED).await;
-                let answer = client.frames.receive_frame().await;
-                assert!(answer.is_some_and(|answer| answer.len() > 900_000));
+                let response = client.frames.receive_frame().await;
+                assert!(response.is_some_and(|response| response.len() > 900_000));
             }
         },
     );

@@ -29,7 +29,7 @@ fn start(sim: &Simulation) -> Started {
 fn was_in_use(seed: u64) -> bool {
     let sim = Simulation::new(SimOptions::with_seed(seed));
     let first = start(&sim);
-    assert_eq!(first.refusal, None);
+    assert_eq!(first.rejection, None);
     let partition = Path::new("/data/stages-0");
     sim.run(MachineId::FIRST, |reactor| async move {
         Client::connect(&reactor, SHARD_COUNT).await;
@@ -53,16 +53,19 @@ fn was_in_use(seed: u64) -> bool {
         sim.file_contents(MachineId::FIRST, &file).is_some()
     };
     assert!(exists(), "it is not renamed yet");
-    let Some(refusal) = start(&sim).refusal else {
+    let Some(rejection) = start(&sim).rejection else {
         // The rename ended with its process. This broker has put the directory aside.
         assert!(!exists());
         return false;
     };
-    assert!(refusal.contains("in use by another process"), "{refusal}");
+    assert!(
+        rejection.contains("in use by another process"),
+        "{rejection}"
+    );
     assert!(exists(), "it is not renamed yet");
     sim.run_for(STUCK);
     assert!(!exists(), "it was renamed");
-    assert_eq!(start(&sim).refusal, None);
+    assert_eq!(start(&sim).rejection, None);
     true
 }
 

@@ -215,7 +215,7 @@ fn fails(sim: &Simulation) -> String {
 }
 
 #[test]
-fn what_is_on_another_disk_is_refused_with_nothing_changed() {
+fn what_is_on_another_disk_is_rejected_with_nothing_changed() {
     let files = sample();
     for name in ["plain-0", KAFKAS_METADATA] {
         let sim = world(1, &files);

@@ -161,8 +161,8 @@ fn a_fetch_waits_for_its_time_whatever_the_wall_says() {
             frames.send(FETCH_VERSION, &request).await;
             reactor.sleep(wait / 4).await;
             world.jump_wall_clock(MachineId::FIRST, jump);
-            let answer = frames.receive::<FetchRequest>(FETCH_VERSION).await;
-            assert_eq!(answer.expect("it is answered").error_code, 0);
+            let response = frames.receive::<FetchRequest>(FETCH_VERSION).await;
+            assert_eq!(response.expect("it is answered").error_code, 0);
             let waited = reactor.now().since(began);
             // Virtual time: nothing but the wait takes any to speak of.
             assert!(waited >= wait && waited < wait + wait / 4, "{waited:?}");

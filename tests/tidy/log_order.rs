@@ -17,7 +17,7 @@ pub(super) const ORDER: Order = Order {
         "foreign",
         "open_error",
         "broken_rule",
-        "landmark",
+        "coverage_point",
         "fault",
         "failed_flush",
         "corruption",

@@ -81,7 +81,7 @@ pub(crate) async fn read(
     while !is_finished() && !plan.state.must_stop() {
         let records = consumer.poll(POLL_TIMEOUT).await?;
         check(plan, partitions, &records)?;
-        note_ends(plan, partitions, consumer, &records, &log).await?;
+        mark_ends(plan, partitions, consumer, &records, &log).await?;
         if plan.state.records() != progress.0 {
             progress = (plan.state.records(), reactor.now());
         } else if reactor.now() - progress.1 >= timeout {
@@ -122,7 +122,7 @@ fn check(
 ///
 /// Checks those of `records`. A partition can also reach its end without a record, so a poll that
 /// brings none of the awaited records checks all.
-async fn note_ends(
+async fn mark_ends(
     plan: &ReaderPlan,
     partitions: &[Mutex<Partition>],
     consumer: &Consumer,

@@ -394,7 +394,7 @@ impl<'a> Run<'a> {
             replay,
         };
         run.adopt_shape(properties)?;
-        run.note_early_end();
+        run.warn_of_early_end();
         Ok(run)
     }
 
@@ -445,7 +445,7 @@ impl<'a> Run<'a> {
     }
 
     /// Warns before a workload, which can take an hour, that it will not fit.
-    fn note_early_end(&self) {
+    fn warn_of_early_end(&self) {
         let args = self.args;
         let records = args.rate.unwrap_or(0) as f64 * (args.seconds() + args.load.warmup_seconds());
         let backlog_size = args.backlog_size.unwrap_or(0) / args.group_count().max(1) as u64;

@@ -243,16 +243,16 @@ pub(crate) fn echo_latency(size: usize, duration: Duration) -> Result<LatencySum
         let stream = reactor.connect(address, Duration::from_secs(10)).await?;
         let (mut reader, mut writer, _closer) = stream.split()?;
         let message = bytes::Bytes::from(vec![b'A'; size]);
-        let mut answer = bytes::BytesMut::with_capacity(size);
+        let mut response = bytes::BytesMut::with_capacity(size);
         let mut log = LatencyLog::new();
         let end = reactor.now() + duration;
         while reactor.now() < end {
             let started = reactor.now();
             writer.send(std::slice::from_ref(&message)).await?;
-            answer.clear();
-            while answer.len() < size {
-                let missing = size - answer.len();
-                if reader.read(&mut answer, missing).await? == 0 {
+            response.clear();
+            while response.len() < size {
+                let missing = size - response.len();
+                if reader.read(&mut response, missing).await? == 0 {
                     return Err(anyhow!("the echo baseline's connection closed early"));
                 }
             }

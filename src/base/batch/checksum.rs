@@ -29,8 +29,8 @@ mod tests {
         let bytes: Vec<u8> = (0..70_000).map(|_| random.u8(..)).collect();
         let large: Vec<usize> = (0..200).map(|_| random.usize(..65_536)).collect();
         for size in (0..2_100).chain(large) {
-            let piece = &bytes[random.usize(..64)..][..size];
-            assert_eq!(checksum(piece), crc32c::crc32c(piece), "{size} bytes");
+            let chunk = &bytes[random.usize(..64)..][..size];
+            assert_eq!(checksum(chunk), crc32c::crc32c(chunk), "{size} bytes");
         }
     }
 }

@@ -80,7 +80,7 @@ impl BatchHeader {
     #[inline]
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let Some(header) = bytes.first_chunk::<HEADER_SIZE>() else {
-            return Err(cut_header(bytes));
+            return Err(truncated_header(bytes));
         };
         let batch_length = i32::from_be_bytes(field(header, 8));
         match header[MAGIC_POSITION] as i8 {
@@ -238,7 +238,7 @@ impl BatchHeader {
 
 /// Returns the error for a buffer that ends inside a header, using its magic and length if present.
 #[cold]
-fn cut_header(bytes: &[u8]) -> BatchError {
+fn truncated_header(bytes: &[u8]) -> BatchError {
     if bytes.is_empty() {
         return BatchError::Empty;
     }

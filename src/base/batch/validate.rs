@@ -288,18 +288,18 @@ fn check_records(
 }
 
 /// Returns an error for each of the first `count_max` records of a rejected batch that break a
-/// topic rule: a missing key, or a timestamp out of range. Returns none if `refused` is any other
+/// topic rule: a missing key, or a timestamp out of range. Returns none if `rejected` is any other
 /// error.
 #[cold]
 pub fn faulty_records(
-    refused: &BatchError,
+    rejected: &BatchError,
     records: &Bytes,
     limits: &ProduceLimits,
     decompressor: &mut Decompressor,
     count_max: usize,
 ) -> Vec<BatchError> {
     if !matches!(
-        refused,
+        rejected,
         BatchError::MissingKey(_) | BatchError::Timestamp { .. }
     ) {
         return Vec::new();
@@ -316,7 +316,7 @@ pub fn faulty_records(
         });
         Ok(faults.take(count_max).collect())
     });
-    all.unwrap_or_else(|_| vec![*refused])
+    all.unwrap_or_else(|_| vec![*rejected])
 }
 
 /// The largest timestamp that is stored, and the offset delta of the first record that has it.

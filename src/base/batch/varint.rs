@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn over_long_and_cut_off_encodings_are_refused() {
+    fn over_long_and_cut_off_encodings_are_rejected() {
         assert_eq!(read_varint(&[0xff, 0xff, 0xff, 0xff, 0x1f]), None);
         assert_eq!(read_varint(&[0x80, 0x80, 0x80, 0x80, 0x80, 0x00]), None);
         assert_eq!(read_varint(&[0x80]), None);

@@ -7,7 +7,7 @@ use kafka_protocol::protocol::Encodable;
 use super::api::Api;
 use super::codec::{EncodeError, put_response_header};
 use super::frame::RequestHeader;
-use super::gather::{FramePiece, Gather};
+use super::gather::{FrameChunk, Gather};
 use super::layout::DESCRIBE_CONFIGS_RESULT;
 use super::length_check::check_own;
 use super::messages::describe_configs_response::DescribeConfigsResult;
@@ -32,7 +32,7 @@ impl RequestHeader {
     pub fn encode_describe_configs(
         &self,
         results: &[Bytes],
-    ) -> Result<Vec<FramePiece>, EncodeError> {
+    ) -> Result<Vec<FrameChunk>, EncodeError> {
         let (key, version) = (self.api_key, self.api_version);
         let mut frame = BytesMut::new();
         put_response_header(&mut frame, key, version, self.correlation_id);

@@ -7,7 +7,7 @@ use kafka_protocol::protocol::Encodable;
 use super::StrBytes;
 use super::codec::{EncodeError, put_response_header};
 use super::frame::RequestHeader;
-use super::gather::{FramePiece, Gather};
+use super::gather::{FrameChunk, Gather};
 use super::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, SnapshotId,
 };
@@ -64,7 +64,7 @@ const PARTITION_SIZE_HINT: usize = 64;
 impl FetchResponseBody {
     /// Returns the frame as chunks in order, size prefix included. Records are not copied. Gaps are
     /// in the order of the partitions that have one.
-    pub fn encode(&self, header: &RequestHeader) -> Result<Vec<FramePiece>, EncodeError> {
+    pub fn encode(&self, header: &RequestHeader) -> Result<Vec<FrameChunk>, EncodeError> {
         let (key, version) = (header.api_key, header.api_version);
         let partition_count = self.topics.iter().map(|topic| topic.partitions.len());
         let partition_count = partition_count.sum::<usize>();

@@ -8,7 +8,7 @@ use super::length_check::STRING_SIZE_MAX;
 
 /// A chunk of an outgoing frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum FramePiece {
+pub enum FrameChunk {
     Bytes(Bytes),
     /// A number of bytes that the sender fills in when it reaches them. Gaps are in the order in
     /// which they were put.
@@ -25,7 +25,7 @@ pub(super) struct Gather {
     buffer: BytesMut,
     /// Records and other referenced bytes, each with the position in `buffer` at which it is
     /// inserted.
-    records: Vec<(usize, FramePiece)>,
+    records: Vec<(usize, FrameChunk)>,
     records_size: usize,
 }
 
@@ -82,26 +82,26 @@ impl Gather {
 
     /// Adds records from several buffers without copying them, followed by a gap of `gap_size`
     /// bytes.
-    pub(super) fn put_records(&mut self, pieces: &[Bytes], gap_size: usize) -> Result<(), String> {
-        let size = gap_size + pieces.iter().map(Bytes::len).sum::<usize>();
+    pub(super) fn put_records(&mut self, chunks: &[Bytes], gap_size: usize) -> Result<(), String> {
+        let size = gap_size + chunks.iter().map(Bytes::len).sum::<usize>();
         self.put_length(Some(size))?;
         if size == 0 {
             return Ok(());
         }
         let position = self.buffer.len();
-        let filled = pieces.iter().filter(|piece| !piece.is_empty());
-        let filled = filled.map(|piece| FramePiece::Bytes(piece.clone()));
-        let gap = (gap_size > 0).then_some(FramePiece::Gap { size: gap_size });
+        let filled = chunks.iter().filter(|chunk| !chunk.is_empty());
+        let filled = filled.map(|chunk| FrameChunk::Bytes(chunk.clone()));
+        let gap = (gap_size > 0).then_some(FrameChunk::Gap { size: gap_size });
         self.records
-            .extend(filled.chain(gap).map(|piece| (position, piece)));
+            .extend(filled.chain(gap).map(|chunk| (position, chunk)));
         self.records_size += size;
         Ok(())
     }
 
     /// Adds bytes that are already encoded, without copying them.
     pub(super) fn put_encoded(&mut self, encoded: &Bytes) {
-        let piece = FramePiece::Bytes(encoded.clone());
-        self.records.push((self.buffer.len(), piece));
+        let chunk = FrameChunk::Bytes(encoded.clone());
+        self.records.push((self.buffer.len(), chunk));
         self.records_size += encoded.len();
     }
 
@@ -114,11 +114,11 @@ impl Gather {
 
     /// [`Gather::finish`] of a frame without gaps.
     pub(super) fn finish_whole(self) -> Result<Vec<Bytes>, String> {
-        let pieces = self.finish()?.into_iter().map(|piece| match piece {
-            FramePiece::Bytes(bytes) => bytes,
-            FramePiece::Gap { .. } => panic!("nobody would fill the gap"),
+        let chunks = self.finish()?.into_iter().map(|chunk| match chunk {
+            FrameChunk::Bytes(bytes) => bytes,
+            FrameChunk::Gap { .. } => panic!("nobody would fill the gap"),
         });
-        Ok(pieces.collect())
+        Ok(chunks.collect())
     }
 
     /// [`Gather::finish`] of a frame without records.
@@ -137,25 +137,25 @@ impl Gather {
     }
 
     /// Sets the size prefix and returns the frame's chunks in order. None is empty.
-    pub(super) fn finish(mut self) -> Result<Vec<FramePiece>, String> {
+    pub(super) fn finish(mut self) -> Result<Vec<FrameChunk>, String> {
         self.set_size_prefix()?;
         let buffer = self.buffer.freeze();
         if self.records.is_empty() {
-            return Ok(vec![FramePiece::Bytes(buffer)]);
+            return Ok(vec![FrameChunk::Bytes(buffer)]);
         }
-        let mut pieces = Vec::with_capacity(2 * self.records.len() + 1);
+        let mut chunks = Vec::with_capacity(2 * self.records.len() + 1);
         let mut start = 0;
         for (position, records) in self.records {
             if position > start {
-                pieces.push(FramePiece::Bytes(buffer.slice(start..position)));
+                chunks.push(FrameChunk::Bytes(buffer.slice(start..position)));
                 start = position;
             }
-            pieces.push(records);
+            chunks.push(records);
         }
         if start < buffer.len() {
-            pieces.push(FramePiece::Bytes(buffer.slice(start..)));
+            chunks.push(FrameChunk::Bytes(buffer.slice(start..)));
         }
-        Ok(pieces)
+        Ok(chunks)
     }
 }
 

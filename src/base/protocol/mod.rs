@@ -67,7 +67,7 @@ pub use frame::{
     leading_throttle_time_ms, request_frame_size, response_correlation_id, response_frame_size,
     throttle_time_position,
 };
-pub use gather::FramePiece;
+pub use gather::FrameChunk;
 pub use kafka_protocol::messages;
 pub use kafka_protocol::protocol::StrBytes;
 pub use length_check::{
@@ -80,5 +80,5 @@ pub use produce_request::{ProduceRequestParts, ProduceTopicParts, ProducedPartit
 pub use produce_response::{AppendedPartition, ProduceResponseWriter};
 pub use produce_scan::{NextBatch, ProduceScan, ScannedTopic};
 pub use remote_log::RemoteLog;
-pub use share_fetch_response::{RecordPieces, encode_share_fetch_response};
+pub use share_fetch_response::{RecordChunks, encode_share_fetch_response};
 pub use topic_id::{from_uuid, to_uuid};

@@ -264,14 +264,14 @@ fn decode_lane_header(kind: u8, from: &mut &[u8]) -> Result<(Decoded, usize), Tr
 /// The messages for the next send.
 #[derive(Default)]
 pub struct Outbox {
-    pieces: Vec<Bytes>,
-    /// The bytes after `pieces`.
+    chunks: Vec<Bytes>,
+    /// The bytes after `chunks`.
     buffer: BytesMut,
 }
 
 impl Outbox {
     pub fn is_empty(&self) -> bool {
-        self.pieces.is_empty() && self.buffer.is_empty()
+        self.chunks.is_empty() && self.buffer.is_empty()
     }
 
     pub fn put_control(&mut self, message: Control) {
@@ -326,20 +326,20 @@ impl Outbox {
         out.put_i64(offsets.high_watermark);
         out.put_i64(offsets.log_start_offset);
         out.put_u32(size as u32);
-        for piece in records {
-            if piece.len() <= COPIED_SIZE_MAX {
-                self.buffer.put_slice(&piece);
+        for chunk in records {
+            if chunk.len() <= COPIED_SIZE_MAX {
+                self.buffer.put_slice(&chunk);
             } else {
-                self.end_piece();
-                self.pieces.push(piece);
+                self.end_chunk();
+                self.chunks.push(chunk);
             }
         }
     }
 
-    /// Moves all messages to `pieces`.
-    pub fn take_into(&mut self, pieces: &mut Vec<Bytes>) {
-        self.end_piece();
-        pieces.append(&mut self.pieces);
+    /// Moves all messages to `chunks`.
+    pub fn take_into(&mut self, chunks: &mut Vec<Bytes>) {
+        self.end_chunk();
+        chunks.append(&mut self.chunks);
     }
 
     fn begin(&mut self, kind: u8, lane: LaneId) -> &mut BytesMut {
@@ -349,9 +349,9 @@ impl Outbox {
         &mut self.buffer
     }
 
-    fn end_piece(&mut self) {
+    fn end_chunk(&mut self) {
         if !self.buffer.is_empty() {
-            self.pieces.push(self.buffer.split().freeze());
+            self.chunks.push(self.buffer.split().freeze());
         }
     }
 }

@@ -5,7 +5,7 @@ use kafka_protocol::protocol::Encodable;
 
 use super::codec::{EncodeError, put_response_header};
 use super::frame::RequestHeader;
-use super::gather::{FramePiece, Gather};
+use super::gather::{FrameChunk, Gather};
 use super::messages::ShareFetchResponse;
 use super::messages::share_fetch_response::PartitionData;
 
@@ -14,8 +14,8 @@ const SIZE_HINT: usize = 128;
 
 /// The record batches of one partition.
 #[derive(Default)]
-pub struct RecordPieces {
-    pub pieces: Vec<Bytes>,
+pub struct RecordChunks {
+    pub chunks: Vec<Bytes>,
     /// Bytes of further batches, which the sender fills in.
     pub gap_size: usize,
 }
@@ -25,8 +25,8 @@ pub struct RecordPieces {
 pub fn encode_share_fetch_response(
     header: &RequestHeader,
     response: &ShareFetchResponse,
-    records: &[RecordPieces],
-) -> Result<Vec<FramePiece>, EncodeError> {
+    records: &[RecordChunks],
+) -> Result<Vec<FrameChunk>, EncodeError> {
     let (key, version) = (header.api_key, header.api_version);
     let mut frame = BytesMut::with_capacity(SIZE_HINT * records.len().max(1));
     put_response_header(&mut frame, key, version, header.correlation_id);
@@ -40,7 +40,7 @@ fn put_body(
     out: &mut Gather,
     version: i16,
     response: &ShareFetchResponse,
-    records: &[RecordPieces],
+    records: &[RecordChunks],
 ) -> Result<(), String> {
     out.buffer().put_i32(response.throttle_time_ms);
     out.buffer().put_i16(response.error_code);
@@ -66,7 +66,7 @@ fn put_partition(
     out: &mut Gather,
     version: i16,
     partition: &PartitionData,
-    records: &RecordPieces,
+    records: &RecordChunks,
 ) -> Result<(), String> {
     out.buffer().put_i32(partition.partition_index);
     out.buffer().put_i16(partition.error_code);
@@ -74,7 +74,7 @@ fn put_partition(
     out.buffer().put_i16(partition.acknowledge_error_code);
     out.put_string(partition.acknowledge_error_message.as_deref())?;
     put_struct(out, version, &partition.current_leader)?;
-    out.put_records(&records.pieces, records.gap_size)?;
+    out.put_records(&records.chunks, records.gap_size)?;
     put_structs(out, version, &partition.acquired_records)?;
     out.put_no_tags();
     Ok(())

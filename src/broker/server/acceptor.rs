@@ -21,7 +21,7 @@ use crate::shard::{Incoming, Shard};
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often the acceptor checks for a free slot while `max.connections` is reached.
-const PLACE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const SLOT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long an accept waits while the kernel's queue is drained at shutdown. Closing a listener
 /// resets the connections that were not accepted.
@@ -62,7 +62,7 @@ pub(super) struct Acceptor {
     pub(super) watchdog: Option<Watchdog>,
     pub(super) waiting: Waiting,
     /// Conditions that are not logged again until they have ended.
-    pub(super) told: Told,
+    pub(super) logged: Logged,
 }
 
 /// The clients of a full listener that keeps accepting, because other brokers connect to it too.
@@ -74,11 +74,11 @@ pub(super) struct Waiting {
 
 /// The conditions that have been logged.
 #[derive(Default)]
-pub(super) struct Told {
+pub(super) struct Logged {
     is_full: Cell<bool>,
     lacks_descriptors: Cell<bool>,
     cannot_accept: Cell<bool>,
-    ip_refused: Cell<Option<IpAddr>>,
+    ip_rejected: Cell<Option<IpAddr>>,
     next_throttle_warning: Cell<Monotonic>,
 }
 
@@ -93,18 +93,18 @@ impl Acceptor {
     async fn accept(&self) {
         loop {
             if !self.is_shared_with_brokers() {
-                self.place_free().await;
+                self.slot_free().await;
             }
             self.descriptor_free().await;
             match self.listener.accept().await {
                 Ok(accepted) => {
-                    if self.told.cannot_accept.replace(false) {
+                    if self.logged.cannot_accept.replace(false) {
                         logging::info!("accepting connections again");
                     }
                     self.place_or_queue(accepted);
                 }
                 Err(error) => {
-                    if !self.told.cannot_accept.replace(true) {
+                    if !self.logged.cannot_accept.replace(true) {
                         logging::warn!(
                             %error,
                             "failed to accept a connection, retrying; if the broker is out of file \
@@ -148,7 +148,7 @@ impl Acceptor {
             while self.waiting.queue.borrow().is_empty() {
                 self.waiting.added.notified().await;
             }
-            self.place_free().await;
+            self.slot_free().await;
             let first = self.waiting.queue.borrow_mut().pop_front();
             self.place(first.expect("only this task takes from the queue"));
         }
@@ -169,7 +169,7 @@ impl Acceptor {
         self.rate.release_all();
     }
 
-    async fn place_free(&self) {
+    async fn slot_free(&self) {
         if self.is_for_brokers {
             return;
         }
@@ -178,19 +178,19 @@ impl Acceptor {
             if self.client_count() < total {
                 break;
             }
-            if !self.told.is_full.replace(true) {
+            if !self.logged.is_full.replace(true) {
                 logging::warn!(
                     "reached max.connections ({total}); new connections wait until one closes"
                 );
             }
-            self.reactor.sleep(PLACE_POLL_INTERVAL).await;
+            self.reactor.sleep(SLOT_POLL_INTERVAL).await;
         }
-        self.told.is_full.set(false);
+        self.logged.is_full.set(false);
     }
 
     async fn descriptor_free(&self) {
         while !self.descriptors.take(&self.reactor) {
-            if !self.told.lacks_descriptors.replace(true) {
+            if !self.logged.lacks_descriptors.replace(true) {
                 logging::warn!(
                     "low on file descriptors; new connections wait because the rest are reserved \
                      for log files. Raise RLIMIT_NOFILE or lower max.connections"
@@ -198,7 +198,7 @@ impl Acceptor {
             }
             self.reactor.sleep(ACCEPT_ERROR_PAUSE).await;
         }
-        self.told.lacks_descriptors.set(false);
+        self.logged.lacks_descriptors.set(false);
     }
 
     /// Returns the current value of a limit, which can change at runtime.
@@ -210,7 +210,7 @@ impl Acceptor {
     /// Closes a connection above its quota after `delay`, which slows down the client's retries.
     fn throttle(&self, accepted: Accepted, ip: IpAddr, delay: Duration) {
         self.shard.metrics().count_one(Counter::ConnectionsRefused);
-        let (now, warn_at) = (self.reactor.now(), &self.told.next_throttle_warning);
+        let (now, warn_at) = (self.reactor.now(), &self.logged.next_throttle_warning);
         if now >= warn_at.get() {
             warn_at.set(now + THROTTLE_WARNING_INTERVAL);
             logging::warn!(
@@ -253,7 +253,7 @@ impl Acceptor {
             .raise(&self.shard, self.index, ip, of_ip_max);
         let Some(to) = self.counts.add(self.index, ip, raised) else {
             self.shard.metrics().count_one(Counter::ConnectionsRefused);
-            if self.told.ip_refused.replace(Some(ip)) != Some(ip) {
+            if self.logged.ip_rejected.replace(Some(ip)) != Some(ip) {
                 logging::warn!(
                     "rejecting connections from {ip}: it has reached max.connections.per.ip \
                      ({of_ip_max})"

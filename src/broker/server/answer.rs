@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE, FramePiece, throttle_time_position};
+use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE, FrameChunk, throttle_time_position};
 use ringlog_base::types::KafkaErrorCode;
 
 use super::close_reason::CloseReason;
@@ -26,71 +26,71 @@ use crate::shard::{
 };
 
 /// A part of a response.
-enum Piece {
+enum Chunk {
     Bytes(Bytes),
     Range(DeferredRange),
     File(Box<ResidentRecords>),
 }
 
-impl Piece {
+impl Chunk {
     fn is_file(&self) -> bool {
-        matches!(self, Piece::File(_))
+        matches!(self, Chunk::File(_))
     }
 }
 
 /// A response as a sequence of parts. It is empty if the protocol requires no response.
 #[derive(Default)]
-pub(super) struct Answer {
-    pieces: VecDeque<Piece>,
-    /// The memory reserved for the records in `pieces`.
+pub(super) struct ResponseParts {
+    chunks: VecDeque<Chunk>,
+    /// The memory reserved for the records in `chunks`.
     memory: Vec<Reservation>,
     is_for_follower: bool,
 }
 
-impl From<Bytes> for Answer {
-    fn from(frame: Bytes) -> Answer {
-        Answer {
-            pieces: VecDeque::from([Piece::Bytes(frame)]),
-            ..Answer::default()
+impl From<Bytes> for ResponseParts {
+    fn from(frame: Bytes) -> ResponseParts {
+        ResponseParts {
+            chunks: VecDeque::from([Chunk::Bytes(frame)]),
+            ..ResponseParts::default()
         }
     }
 }
 
-impl Answer {
+impl ResponseParts {
     /// Builds a response from a frame and the records that fill its gaps, in order. `memory` is the
     /// charge for the records that it holds.
     pub(super) fn with_deferred(
-        frame: Vec<FramePiece>,
+        frame: Vec<FrameChunk>,
         deferred: impl IntoIterator<Item = DeferredRecords>,
         memory: Option<Reservation>,
-    ) -> Answer {
+    ) -> ResponseParts {
         let mut deferred = deferred.into_iter();
-        let mut pieces = VecDeque::with_capacity(frame.len());
-        for piece in frame {
-            let size = match piece {
-                FramePiece::Bytes(bytes) => {
-                    pieces.push_back(Piece::Bytes(bytes));
+        let mut chunks = VecDeque::with_capacity(frame.len());
+        for chunk in frame {
+            let size = match chunk {
+                FrameChunk::Bytes(bytes) => {
+                    chunks.push_back(Chunk::Bytes(bytes));
                     continue;
                 }
-                FramePiece::Gap { size } => size,
+                FrameChunk::Gap { size } => size,
             };
             let records = deferred.next().expect("records for each gap");
             assert_eq!(records.size(), size, "the records fill their gap");
             match records {
-                DeferredRecords::Range(range) => pieces.push_back(Piece::Range(range)),
-                DeferredRecords::File(file) => pieces.push_back(Piece::File(file)),
+                DeferredRecords::Range(range) => chunks.push_back(Chunk::Range(range)),
+                DeferredRecords::File(file) => chunks.push_back(Chunk::File(file)),
             }
         }
-        Answer {
-            pieces,
+        ResponseParts {
+            chunks,
             memory: memory.into_iter().collect(),
             is_for_follower: false,
         }
     }
 
     /// Lets its windows use the memory that is reserved for followers.
-    pub(super) fn for_follower(self, is_for_follower: bool) -> Answer {
-        Answer {
+    pub(super) fn for_follower(self, is_for_follower: bool) -> ResponseParts {
+        ResponseParts {
             is_for_follower,
             ..self
         }
@@ -100,36 +100,36 @@ impl Answer {
     pub(super) fn continue_after(&mut self, file: ResidentRecords) {
         let ResidentRecords { records, range } = file;
         if records.slice.size() > 0 {
-            self.pieces.push_front(Piece::Range(DeferredRange {
+            self.chunks.push_front(Chunk::Range(DeferredRange {
                 skipped_size: range.size - records.size(),
                 size: records.size(),
                 ..range
             }));
         } else if !records.tail.is_empty() {
-            self.pieces.push_front(Piece::Bytes(records.tail));
+            self.chunks.push_front(Chunk::Bytes(records.tail));
         }
     }
 
     /// Appends another response to this one.
-    pub(super) fn append(&mut self, mut other: Answer) {
-        self.pieces.append(&mut other.pieces);
+    pub(super) fn append(&mut self, mut other: ResponseParts) {
+        self.chunks.append(&mut other.chunks);
         self.memory.append(&mut other.memory);
         self.is_for_follower |= other.is_for_follower;
     }
 
     /// Returns the bytes of the whole response.
     pub(super) fn size(&self) -> usize {
-        let sizes = self.pieces.iter().map(|piece| match piece {
-            Piece::Bytes(bytes) => bytes.len(),
-            Piece::Range(deferred) => deferred.size,
-            Piece::File(file) => file.records.size(),
+        let sizes = self.chunks.iter().map(|chunk| match chunk {
+            Chunk::Bytes(bytes) => bytes.len(),
+            Chunk::Range(deferred) => deferred.size,
+            Chunk::File(file) => file.records.size(),
         });
         sizes.sum()
     }
 
     /// Overwrites the response's `throttle_time_ms`, if it has one among its leading fields.
     pub(super) fn set_throttle_time(&mut self, api: Api, version: i16, time_ms: i32) {
-        let Some(Piece::Bytes(first)) = self.pieces.front_mut() else {
+        let Some(Chunk::Bytes(first)) = self.chunks.front_mut() else {
             return;
         };
         let frame = first.get(FRAME_PREFIX_SIZE..).unwrap_or_default();
@@ -139,17 +139,17 @@ impl Answer {
             let mut head = first.split_to(end).to_vec();
             head[end - size_of::<i32>()..].copy_from_slice(&time_ms.to_be_bytes());
             if first.is_empty() {
-                self.pieces.pop_front();
+                self.chunks.pop_front();
             }
-            self.pieces.push_front(Piece::Bytes(head.into()));
+            self.chunks.push_front(Chunk::Bytes(head.into()));
         }
     }
 
     /// Returns the size of the leading parts that are already in memory.
     pub(super) fn ready_size(&self) -> usize {
-        let ready = self.pieces.iter().map_while(|piece| match piece {
-            Piece::Bytes(bytes) => Some(bytes.len()),
-            Piece::Range(_) | Piece::File(_) => None,
+        let ready = self.chunks.iter().map_while(|chunk| match chunk {
+            Chunk::Bytes(bytes) => Some(bytes.len()),
+            Chunk::Range(_) | Chunk::File(_) => None,
         });
         ready.sum()
     }
@@ -157,10 +157,10 @@ impl Answer {
     /// Returns the bytes that the response holds, except records, which count against the response
     /// memory.
     pub(super) fn size_beside_records(&self) -> usize {
-        let there = self.pieces.iter().map(|piece| match piece {
-            Piece::Bytes(bytes) => bytes.len(),
-            Piece::File(file) => file.records.tail.len(),
-            Piece::Range(_) => 0,
+        let there = self.chunks.iter().map(|chunk| match chunk {
+            Chunk::Bytes(bytes) => bytes.len(),
+            Chunk::File(file) => file.records.tail.len(),
+            Chunk::Range(_) => 0,
         });
         let records: usize = self.memory.iter().map(Reservation::size).sum();
         there.sum::<usize>().saturating_sub(records)
@@ -168,8 +168,8 @@ impl Answer {
 
     /// Returns whether some of its records are not in memory.
     pub(super) fn has_deferred(&self) -> bool {
-        let is_ready = |piece: &Piece| matches!(piece, Piece::Bytes(_));
-        !self.pieces.iter().all(is_ready)
+        let is_ready = |chunk: &Chunk| matches!(chunk, Chunk::Bytes(_));
+        !self.chunks.iter().all(is_ready)
     }
 
     /// Takes the next window to send, or returns `None` at the end.
@@ -178,21 +178,21 @@ impl Answer {
         shard: &Shard,
         budget: &ResponseMemory,
     ) -> Result<Option<Window>, CloseReason> {
-        if self.pieces.is_empty() {
+        if self.chunks.is_empty() {
             return Ok(None);
         }
         let ready = self.take_ready();
-        if let Some(Piece::File(file)) = self.pieces.pop_front_if(|piece| piece.is_file()) {
+        if let Some(Chunk::File(file)) = self.chunks.pop_front_if(|chunk| chunk.is_file()) {
             // Later parts may hold records, so the charge stays with the response.
             return Ok(Some(Window {
-                pieces: ready,
+                chunks: ready,
                 file: Some(file),
                 _memory: Vec::new(),
             }));
         }
         if !ready.is_empty() {
             return Ok(Some(Window {
-                pieces: ready,
+                chunks: ready,
                 file: None,
                 _memory: std::mem::take(&mut self.memory),
             }));
@@ -210,10 +210,10 @@ impl Answer {
         let mut memory = budget.reserve(wanted);
         let mut left = memory.size().max(WINDOW_SIZE_MIN);
         let (mut queries, mut pending) = (Vec::new(), Vec::new());
-        let mut fits = |piece: &mut Piece| match *piece {
-            Piece::Bytes(_) => left > 0,
-            Piece::File(_) => false,
-            Piece::Range(range) => {
+        let mut fits = |chunk: &mut Chunk| match *chunk {
+            Chunk::Bytes(_) => left > 0,
+            Chunk::File(_) => false,
+            Chunk::Range(range) => {
                 let wanted = range.size.min(left);
                 let read = budget.begin_read(shard, range.partition, wanted);
                 // Only the first range may be split: reading part of a batch costs a copy.
@@ -231,13 +231,13 @@ impl Answer {
                 true
             }
         };
-        let slots = std::iter::from_fn(|| self.pieces.pop_front_if(&mut fits)).collect();
+        let slots = std::iter::from_fn(|| self.chunks.pop_front_if(&mut fits)).collect();
         memory.resize(pending.iter().map(Reservation::size).sum());
         let reads = shard.read_ranges(queries).await;
-        let pieces = self.fill(slots, reads.ok_or(CloseReason::Stopping)?)?;
-        memory.resize(pieces.iter().map(Bytes::len).sum());
+        let chunks = self.fill(slots, reads.ok_or(CloseReason::Stopping)?)?;
+        memory.resize(chunks.iter().map(Bytes::len).sum());
         Ok(Window {
-            pieces,
+            chunks,
             file: None,
             _memory: vec![memory],
         })
@@ -245,8 +245,8 @@ impl Answer {
 
     /// Returns the preferred size of the next window, in bytes.
     fn window_size(&self, budget: &ResponseMemory) -> usize {
-        let preferred_size = match self.pieces.front() {
-            Some(Piece::Range(deferred)) => deferred.preferred_size,
+        let preferred_size = match self.chunks.front() {
+            Some(Chunk::Range(deferred)) => deferred.preferred_size,
             _ => 0,
         };
         preferred_size.clamp(WINDOW_SIZE_MAX, budget.batch_size_max())
@@ -254,9 +254,9 @@ impl Answer {
 
     fn take_ready(&mut self) -> Vec<Bytes> {
         let mut ready = Vec::new();
-        while let Some(Piece::Bytes(bytes)) = self
-            .pieces
-            .pop_front_if(|piece| matches!(piece, Piece::Bytes(_)))
+        while let Some(Chunk::Bytes(bytes)) = self
+            .chunks
+            .pop_front_if(|chunk| matches!(chunk, Chunk::Bytes(_)))
         {
             ready.push(bytes);
         }
@@ -267,41 +267,41 @@ impl Answer {
     /// range waits for the next window.
     fn fill(
         &mut self,
-        slots: Vec<Piece>,
+        slots: Vec<Chunk>,
         reads: Vec<Result<RangeChunk, KafkaErrorCode>>,
     ) -> Result<Vec<Bytes>, CloseReason> {
         let mut reads = reads.into_iter();
-        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
         let mut slots = slots.into_iter();
         while let Some(slot) = slots.next() {
             match slot {
-                Piece::Range(_) => {}
-                Piece::Bytes(bytes) => {
-                    pieces.push(bytes);
+                Chunk::Range(_) => {}
+                Chunk::Bytes(bytes) => {
+                    chunks.push(bytes);
                     continue;
                 }
-                Piece::File(_) => unreachable!("slots end before a file slice"),
+                Chunk::File(_) => unreachable!("slots end before a file slice"),
             }
             let read = reads.next().expect("a read for each range");
             let read = read.map_err(CloseReason::RecordsGone)?;
-            pieces.extend(read.pieces);
+            chunks.extend(read.chunks);
             if let Some(range) = read.rest {
-                let waiting: Vec<Piece> = slots.collect();
-                for piece in waiting.into_iter().rev() {
-                    self.pieces.push_front(piece);
+                let waiting: Vec<Chunk> = slots.collect();
+                for chunk in waiting.into_iter().rev() {
+                    self.chunks.push_front(chunk);
                 }
-                self.pieces.push_front(Piece::Range(range));
+                self.chunks.push_front(Chunk::Range(range));
                 break;
             }
         }
-        Ok(pieces)
+        Ok(chunks)
     }
 }
 
 /// The bytes of one send. Dropping it releases their memory.
 pub(super) struct Window {
-    pub(super) pieces: Vec<Bytes>,
-    /// Its slice is sent after `pieces`, and it then goes to [`Answer::continue_after`].
+    pub(super) chunks: Vec<Bytes>,
+    /// Its slice is sent after `chunks`, and it then goes to [`ResponseParts::continue_after`].
     pub(super) file: Option<Box<ResidentRecords>>,
     _memory: Vec<Reservation>,
 }
@@ -310,7 +310,7 @@ impl Window {
     /// Size in bytes.
     pub(super) fn size(&self) -> usize {
         let file_size = self.file.as_ref().map_or(0, |it| it.records.slice.size());
-        self.pieces.iter().map(Bytes::len).sum::<usize>() + file_size
+        self.chunks.iter().map(Bytes::len).sum::<usize>() + file_size
     }
 }
 
@@ -318,9 +318,9 @@ impl Window {
 ///
 /// **Invariant:** a large response is built in this future, not earlier. Otherwise a client that
 /// sends requests and reads nothing could keep a hundred of them in memory.
-pub(super) type ReplyFuture = Pin<Box<dyn Future<Output = Result<Answer, CloseReason>>>>;
+pub(super) type ReplyFuture = Pin<Box<dyn Future<Output = Result<ResponseParts, CloseReason>>>>;
 
 /// Wraps a response that is already complete.
-pub(super) fn ready(answer: impl Into<Answer>) -> ReplyFuture {
-    Box::pin(std::future::ready(Ok(answer.into())))
+pub(super) fn ready(response: impl Into<ResponseParts>) -> ReplyFuture {
+    Box::pin(std::future::ready(Ok(response.into())))
 }

@@ -14,7 +14,7 @@ use ringlog_runtime::io::{Priority, Stream, timed};
 use ringlog_settings::security::listener::ListenerSecurity;
 use ringlog_settings::security::sasl::{Rejection, ServerExchange, Step};
 
-use super::answer::{Answer, ReplyFuture, ready};
+use super::answer::{ReplyFuture, ResponseParts, ready};
 use super::close_reason::CloseReason;
 use super::node::Node;
 use super::session::{Phase, Session};
@@ -266,11 +266,11 @@ fn accept(
 }
 
 /// Sends the response to a failed attempt late, which slows down guessing on one connection.
-pub(super) fn delayed(node: &Rc<Node>, session: &Session, answer: Answer) -> ReplyFuture {
+pub(super) fn delayed(node: &Rc<Node>, session: &Session, response: ResponseParts) -> ReplyFuture {
     let (node, delay) = (Rc::clone(node), session.security.failure_delay);
     Box::pin(async move {
         future::or(node.reactor.sleep(delay), node.stopping()).await;
-        Ok(answer)
+        Ok(response)
     })
 }
 
@@ -286,7 +286,7 @@ pub(super) async fn raw_step(
             let frame = [&(token.len() as u32).to_be_bytes()[..], &token].concat();
             ready(Bytes::from(frame))
         }
-        Ok(None) => ready(Answer::default()),
-        Err(_) => delayed(node, session, Answer::default()),
+        Ok(None) => ready(ResponseParts::default()),
+        Err(_) => delayed(node, session, ResponseParts::default()),
     })
 }

@@ -136,9 +136,9 @@ impl Broker {
 
     /// Returns the current metrics, summed over all shards, or `None` if the broker has stopped.
     pub fn snapshot(&self) -> Option<Snapshot> {
-        let (sender, answer) = mpsc::channel();
+        let (sender, response) = mpsc::channel();
         self.snapshot_requests.put(EmbeddedCall::Snapshot(sender));
-        let shards = answer.recv_timeout(SNAPSHOT_TIME_MAX).ok()?;
+        let shards = response.recv_timeout(SNAPSHOT_TIME_MAX).ok()?;
         Some(Snapshot::sum_of(&shards))
     }
 

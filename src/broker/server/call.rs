@@ -24,7 +24,7 @@ pub(super) const UNCOUNTED_SIZE_MAX: usize = 4 << 10;
 
 /// The bytes needed to respond to one element of a request's arrays. A few bytes that name a
 /// partition turn into a result, a response structure and a part of the response frame.
-pub(super) const ELEMENT_ANSWER_SIZE: usize = 256;
+pub(super) const ELEMENT_RESPONSE_SIZE: usize = 256;
 
 /// A request's stage clock, shared by the successive stages of its handling.
 pub(super) type SharedClock = Rc<Cell<StageClock>>;
@@ -54,7 +54,7 @@ impl Call {
     /// **Invariant:** this does not wait, because two requests that already hold memory could
     /// deadlock.
     pub(super) fn has_room_for(&self, element_count: usize, size: usize) -> bool {
-        let size = element_count * (size + ELEMENT_ANSWER_SIZE);
+        let size = element_count * (size + ELEMENT_RESPONSE_SIZE);
         if size <= UNCOUNTED_SIZE_MAX {
             return true;
         }

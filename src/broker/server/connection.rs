@@ -136,7 +136,7 @@ pub(super) struct ConnectionState {
     client_gone: Notify,
     stop_reading: Cell<bool>,
     /// Requests that were read and whose responses have not been sent.
-    unanswered: Cell<usize>,
+    in_flight: Cell<usize>,
     /// Requests that were read after the last one that may wait long.
     count_since_poll: Cell<usize>,
     /// Something is being sent.
@@ -204,7 +204,7 @@ impl ConnectionState {
             is_client_gone: Cell::new(false),
             client_gone: Notify::new(),
             stop_reading: Cell::new(false),
-            unanswered: Cell::new(0),
+            in_flight: Cell::new(0),
             count_since_poll: Cell::new(usize::MAX),
             is_sending: Cell::new(false),
             sent,
@@ -239,7 +239,7 @@ impl ConnectionState {
             let is_slow = is_in_the_way && behind > UNREAD_TIME_MAX;
             return is_slow.then_some(Overdue::Slow);
         }
-        let is_busy = self.is_receiving.get() || self.unanswered.get() > 0;
+        let is_busy = self.is_receiving.get() || self.in_flight.get() > 0;
         let is_idle = !is_busy && is_too_long(self.quiet_time(now));
         is_idle.then_some(Overdue::Idle)
     }
@@ -267,7 +267,7 @@ impl ConnectionState {
         let (sent, held) = (self.sent.get(), self.memory.held().max(1));
         let taken = (sent - seen) as f64 / held as f64;
         let caught_up = arrival_time_max(held).mul_f64(taken.min(1.0));
-        let behind = match (self.is_sending.get(), self.unanswered.get()) {
+        let behind = match (self.is_sending.get(), self.in_flight.get()) {
             // The cap lets a client that resumes after a long pause catch up soon.
             (true, _) => (behind + REAP_INTERVAL).min(UNREAD_TIME_MAX + REAP_INTERVAL),
             (false, 0) => Duration::ZERO,
@@ -324,7 +324,7 @@ impl ConnectionState {
             "connection closed: its SCRAM credential or delegation token was removed");
         self.is_revoked.set(true);
         self.stop_reading();
-        if self.unanswered.get() != 1 || self.has_long_poll() {
+        if self.in_flight.get() != 1 || self.has_long_poll() {
             self.queue.borrow_mut().clear();
             self.is_client_gone.set(true);
             self.client_gone.notify_all();
@@ -339,7 +339,7 @@ impl ConnectionState {
         Ok(())
     }
 
-    async fn told_to_stop_reading(&self) {
+    async fn asked_to_stop_reading(&self) {
         loop {
             let changed = self.changed.notified();
             if self.stop_reading.get() {
@@ -361,10 +361,10 @@ impl ConnectionState {
         }
     }
 
-    pub(super) async fn fewer_unanswered_than(&self, count: usize) {
+    pub(super) async fn fewer_in_flight_than(&self, count: usize) {
         loop {
             let changed = self.changed.notified();
-            if self.unanswered.get() < count || self.stop_reading.get() {
+            if self.in_flight.get() < count || self.stop_reading.get() {
                 return;
             }
             changed.await;
@@ -372,7 +372,7 @@ impl ConnectionState {
     }
 
     async fn room_for_request(&self, node: &Node) {
-        self.fewer_unanswered_than(REQUESTS_IN_FLIGHT_MAX).await;
+        self.fewer_in_flight_than(REQUESTS_IN_FLIGHT_MAX).await;
         let window = &self.session.produce_window;
         let must_wait =
             || !window.borrow_mut().has_room(node.reactor.recent()) && !self.stop_reading.get();
@@ -393,23 +393,23 @@ impl ConnectionState {
             OnDisconnect::Cancel => 0,
             _ => self.count_since_poll.get().saturating_add(1),
         });
-        self.unanswered.set(self.unanswered.get() + 1);
+        self.in_flight.set(self.in_flight.get() + 1);
         self.queue.borrow_mut().push_back(queued);
         self.changed.notify_all();
     }
 
     /// Returns whether a pending request may wait long.
     pub(super) fn has_long_poll(&self) -> bool {
-        self.count_since_poll.get() < self.unanswered.get()
+        self.count_since_poll.get() < self.in_flight.get()
     }
 
     /// Returns whether all requests are complete, and the connection will read another.
     pub(super) fn is_between_requests(&self) -> bool {
-        self.unanswered.get() == 0 && !self.stop_reading.get()
+        self.in_flight.get() == 0 && !self.stop_reading.get()
     }
 
     fn answered(&self, count: usize) {
-        self.unanswered.set(self.unanswered.get() - count);
+        self.in_flight.set(self.in_flight.get() - count);
         self.changed.notify_all();
     }
 
@@ -532,7 +532,7 @@ async fn read_requests(
         }
         // On shutdown, respond to complete requests and discard partial ones.
         let next = future::or(read_request(node, state, frames, reader), async {
-            state.told_to_stop_reading().await;
+            state.asked_to_stop_reading().await;
             Ok(None)
         });
         let Some(Received {
@@ -544,7 +544,7 @@ async fn read_requests(
             return Ok(None);
         };
         state.check_not_revoked()?;
-        let unanswered = state.unanswered.get();
+        let unanswered = state.in_flight.get();
         state.affinity.request_read(frame.size(), unanswered);
         let charge = RequestCharge::new(&state.memory, memory);
         let gone = frames.ended(reader);
@@ -572,7 +572,7 @@ async fn read_requests(
         }
         if ordering == OrderingClass::OnReply {
             let answered = async {
-                state.fewer_unanswered_than(1).await;
+                state.fewer_in_flight_than(1).await;
                 Ok(())
             };
             // Only the reader can notice a disconnect.

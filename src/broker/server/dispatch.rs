@@ -13,7 +13,7 @@ use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::timed;
 
 use super::answer::{ReplyFuture, ready};
-use super::call::{Call, ELEMENT_ANSWER_SIZE, QuotaState, SharedClock, UNCOUNTED_SIZE_MAX};
+use super::call::{Call, ELEMENT_RESPONSE_SIZE, QuotaState, SharedClock, UNCOUNTED_SIZE_MAX};
 use super::close_reason::{CloseReason, malformed};
 use super::connection_memory::RequestCharge;
 use super::creators::{Attribute, Creation};
@@ -99,7 +99,7 @@ pub(super) async fn dispatch(
                 .check_request(header.api_version, replace_null_metrics(&header, body))
                 .map_err(|error| malformed(&header, error))?
                 .with_batches(frame.batches);
-            admit_answer(node, session, &header, &body, charge, gone).await?;
+            admit_response(node, session, &header, &body, charge, gone).await?;
             pace(node, api, body.element_count()).await;
             let call = Call {
                 node: Rc::clone(node),
@@ -180,7 +180,7 @@ fn admit(node: &Node, session: &Session, api: Api, arrival: Arrival) -> Result<(
 
 /// Waits for the memory needed to decode a request and respond, beyond the charge for its frame. A
 /// Produce request keeps waiting even if its client has disconnected.
-async fn admit_answer(
+async fn admit_response(
     node: &Node,
     session: &Session,
     header: &RequestHeader,
@@ -188,8 +188,8 @@ async fn admit_answer(
     charge: &RequestCharge,
     gone: impl Future<Output = std::io::Error>,
 ) -> Result<(), CloseReason> {
-    let answer_size = body.element_count() * ELEMENT_ANSWER_SIZE;
-    let size = (body.decoded_size() + answer_size).saturating_sub(body.size());
+    let response_size = body.element_count() * ELEMENT_RESPONSE_SIZE;
+    let size = (body.decoded_size() + response_size).saturating_sub(body.size());
     if size <= UNCOUNTED_SIZE_MAX {
         return Ok(());
     }

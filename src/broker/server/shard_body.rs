@@ -16,9 +16,9 @@ use ringlog_runtime::io::{
 };
 use ringlog_settings::config::BrokerConfig;
 use ringlog_settings::security::listener::ListenerSecurity;
-use ringlog_storage::log::Landmarks;
+use ringlog_storage::log::CoveragePoints;
 
-use super::acceptor::{Acceptor, IpLimits, THROTTLED_COUNT_MAX, Told, Waiting};
+use super::acceptor::{Acceptor, IpLimits, Logged, THROTTLED_COUNT_MAX, Waiting};
 use super::answer::metadata_listings::{ListingCache, Listings};
 use super::authentication::open_session;
 use super::close_reason::ProbeWarnings;
@@ -136,9 +136,9 @@ impl BrokerPlan {
     }
 
     /// For simulations only: sets the injected bugs and the coverage points to count.
-    pub fn instrumented(self, broken: Broken, landmarks: Landmarks) -> BrokerPlan {
+    pub fn instrumented(self, broken: Broken, coverage: CoveragePoints) -> BrokerPlan {
         BrokerPlan {
-            shards: self.shards.instrumented(broken, landmarks),
+            shards: self.shards.instrumented(broken, coverage),
             ..self
         }
     }
@@ -423,7 +423,7 @@ fn acceptors(
             throttled: Semaphore::new(THROTTLED_COUNT_MAX),
             watchdog: watchdog.clone(),
             waiting: Waiting::default(),
-            told: Told::default(),
+            logged: Logged::default(),
         })
     });
     acceptors.collect()

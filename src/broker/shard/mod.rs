@@ -37,7 +37,7 @@ pub use cluster::quorum_recovery::QuorumRecovery;
 pub(crate) use cluster::start::Sockets;
 pub(crate) use coordinators::new_groups::OnNewGroup;
 pub(crate) use kernel::activity::ConnectionSample;
-pub use kernel::broken_promise::{Broken, BrokenPromise};
+pub use kernel::broken_guarantee::{Broken, BrokenGuarantee};
 pub(crate) use kernel::broker_connection::REPLICA_CLIENT_ID;
 pub use kernel::core::Shard;
 pub use kernel::directories::LogDirState;

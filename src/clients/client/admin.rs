@@ -142,7 +142,7 @@ impl Admin {
                 Ok(response)
             })
             .await?;
-        let answers = response.topics.into_iter().map(|topic| {
+        let responses = response.topics.into_iter().map(|topic| {
             let name = topic.name.0.to_string();
             let message = topic.error_message.as_deref();
             let topic_id = from_uuid(topic.topic_id);
@@ -153,7 +153,7 @@ impl Admin {
         });
         Ok(in_order(
             topics.iter().map(|topic| topic.name.as_str()),
-            answers.collect(),
+            responses.collect(),
         ))
     }
 
@@ -184,7 +184,7 @@ impl Admin {
                 Ok(response)
             })
             .await?;
-        let answers = response.responses.into_iter().filter_map(|topic| {
+        let responses = response.responses.into_iter().filter_map(|topic| {
             let name = topic.name?.0.to_string();
             let message = topic.error_message.as_deref();
             let topic_id = from_uuid(topic.topic_id);
@@ -193,7 +193,7 @@ impl Admin {
                 TopicResult::of(name, topic.error_code, message, topic_id),
             ))
         });
-        Ok(in_order(names.iter().copied(), answers.collect()))
+        Ok(in_order(names.iter().copied(), responses.collect()))
     }
 
     /// All topics of the cluster (`None`), or these; topics that do not exist carry an error.
@@ -486,7 +486,7 @@ impl Admin {
         let mut backoff = self.client.retry_backoff();
         loop {
             let error = match call().await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) => error,
             };
             let pause = backoff.next(reactor);
@@ -586,11 +586,11 @@ pub(super) fn check_controller(
 /// Sorts the results into request order. A missing result becomes an error.
 pub(super) fn in_order<'a>(
     names: impl Iterator<Item = &'a str>,
-    mut answers: BTreeMap<String, TopicResult>,
+    mut responses: BTreeMap<String, TopicResult>,
 ) -> Vec<TopicResult> {
     names
         .map(|name| {
-            answers.remove(name).unwrap_or_else(|| TopicResult {
+            responses.remove(name).unwrap_or_else(|| TopicResult {
                 name: name.to_owned(),
                 result: Err(ClientError::Broker {
                     subject: format!("topic `{name}`").into(),

@@ -87,7 +87,7 @@ impl Admin {
                 Ok(response)
             })
             .await?;
-        let answers = response.results.into_iter().map(|topic| {
+        let responses = response.results.into_iter().map(|topic| {
             let name = topic.name.0.to_string();
             let message = topic.error_message.as_deref();
             // The response does not include the ID.
@@ -99,7 +99,7 @@ impl Admin {
         });
         Ok(in_order(
             topics.iter().map(|(name, _)| *name),
-            answers.collect(),
+            responses.collect(),
         ))
     }
 
@@ -141,7 +141,7 @@ impl Admin {
                 Ok(response)
             })
             .await?;
-        let answers = response.responses.into_iter().map(|topic| {
+        let responses = response.responses.into_iter().map(|topic| {
             let topic_id = from_uuid(topic.topic_id);
             let name = topic.name.map(|name| name.0.to_string());
             let checked = ClientError::check(
@@ -155,9 +155,9 @@ impl Admin {
             };
             (topic_id.to_string(), result)
         });
-        let answers = answers.collect();
+        let responses = responses.collect();
         let asked: Vec<String> = topic_ids.iter().map(TopicId::to_string).collect();
-        Ok(in_order(asked.iter().map(String::as_str), answers))
+        Ok(in_order(asked.iter().map(String::as_str), responses))
     }
 
     /// The log directories of a broker with everything in them.

@@ -108,7 +108,7 @@ struct State {
 }
 
 struct Outgoing {
-    pieces: Vec<Bytes>,
+    chunks: Vec<Bytes>,
     /// For a request without a response: notified when the request is written.
     written: Option<OneshotSender<()>>,
 }
@@ -330,14 +330,14 @@ impl Connection {
         let shared = &self.handle.shared;
         let slot = shared.slots.acquire(1).await;
         let api = Api::of::<R>();
-        let answer = shared.send(slot, api, timeout, &|correlation_id, client_id| {
+        let response = shared.send(slot, api, timeout, &|correlation_id, client_id| {
             let frame = encode_request(version, correlation_id, Some(client_id), request)?;
             Ok(vec![frame])
         })?;
-        self.decode::<R>(version, answer.await?)
+        self.decode::<R>(version, response.await?)
     }
 
-    /// Decodes the frame from an [`Answer`]. A malformed response ends the connection.
+    /// Decodes the frame from an [`PendingResponse`]. A malformed response ends the connection.
     pub(super) fn decode<R: Request>(
         &self,
         version: i16,
@@ -370,12 +370,12 @@ impl Connection {
         api: Api,
         timeout: Duration,
         encode: Encode<'_>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<PendingResponse, ClientError> {
         self.handle.shared.send(slot, api, timeout, encode)
     }
 
     /// Queues a request that has no response (Produce with acks=0); completes when it is written.
-    pub(super) fn send_unanswered(
+    pub(super) fn send_one_way(
         &self,
         encode: Encode<'_>,
     ) -> Result<OneshotReceiver<()>, ClientError> {
@@ -416,7 +416,7 @@ impl Shared {
         api: Api,
         timeout: Duration,
         encode: Encode<'_>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<PendingResponse, ClientError> {
         let (sender, receiver) = oneshot();
         let deadline = self.throttled_until().unwrap_or(self.reactor.now()) + timeout;
         let in_flight = |correlation_id| {
@@ -431,7 +431,7 @@ impl Shared {
         };
         self.enqueue(encode, in_flight, None)?;
         self.watch();
-        Ok(Answer { receiver })
+        Ok(PendingResponse { receiver })
     }
 
     /// Starts the task that enforces the deadlines, unless it is running.
@@ -455,13 +455,13 @@ impl Shared {
             return Err(error.clone());
         }
         let correlation_id = state.next_correlation_id;
-        let pieces = encode(correlation_id, &self.client_id)
+        let chunks = encode(correlation_id, &self.client_id)
             .map_err(|error| ClientError::Invalid(error.to_string().into()))?;
         state.next_correlation_id = correlation_id.wrapping_add(1);
         let in_flight = in_flight(correlation_id);
         state.unwritten_count += usize::from(in_flight.is_some());
         state.in_flight.extend(in_flight);
-        state.outgoing.push_back(Outgoing { pieces, written });
+        state.outgoing.push_back(Outgoing { chunks, written });
         drop(state);
         self.work.notify_all();
         Ok(())
@@ -564,16 +564,16 @@ impl Shared {
 }
 
 /// The pending response to one request, still encoded.
-pub(super) struct Answer {
+pub(super) struct PendingResponse {
     receiver: OneshotReceiver<Result<Bytes, ClientError>>,
 }
 
-impl Future for Answer {
+impl Future for PendingResponse {
     type Output = Result<Bytes, ClientError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let answer = Pin::new(&mut self.receiver).poll(cx);
-        answer.map(|answer| answer.unwrap_or(Err(ClientError::Closed)))
+        let response = Pin::new(&mut self.receiver).poll(cx);
+        response.map(|response| response.unwrap_or(Err(ClientError::Closed)))
     }
 }
 
@@ -622,13 +622,13 @@ async fn write_loop(shared: Rc<Shared>, mut writer: Writer) {
             woken.await;
             continue;
         }
-        let mut pieces = Vec::with_capacity(2 * outgoing.len());
+        let mut chunks = Vec::with_capacity(2 * outgoing.len());
         let mut written = Vec::new();
         for mut request in outgoing {
-            pieces.append(&mut request.pieces);
+            chunks.append(&mut request.chunks);
             written.extend(request.written);
         }
-        if let Err(error) = writer.send(&pieces).await {
+        if let Err(error) = writer.send(&chunks).await {
             shared.end(shared.disconnected(Some(error)));
             return;
         }
@@ -671,15 +671,15 @@ async fn watch_deadlines(shared: Rc<Shared>) {
 async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, ClientError> {
     let api = Api::ApiVersions;
     let mut version = API_VERSIONS_VERSION;
-    let (answer_version, frame) = loop {
+    let (response_version, frame) = loop {
         let frame = ask_versions(shared, version).await?;
         let code = frame
             .get(API_VERSIONS_ERROR_POSITION..)
             .and_then(|rest| rest.first_chunk());
-        let is_refused = code.is_some_and(|code| {
+        let is_rejected = code.is_some_and(|code| {
             i16::from_be_bytes(*code) == KafkaErrorCode::UNSUPPORTED_VERSION.code()
         });
-        if !is_refused {
+        if !is_rejected {
             break (version, frame);
         }
         if version == 0 {
@@ -687,16 +687,16 @@ async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, ClientErr
             return Err(ClientError::UnsupportedApi { peer, api });
         }
         // The rejection is encoded in version 0, whatever version was requested.
-        let refusal = shared.decode::<ApiVersionsRequest>(0, frame)?;
-        let known = refusal
+        let rejection = shared.decode::<ApiVersionsRequest>(0, frame)?;
+        let known = rejection
             .api_keys
             .iter()
             .find(|known| known.api_key == api.code());
         version = known.map_or(0, |known| known.max_version.clamp(0, version - 1));
     };
-    let response = shared.decode::<ApiVersionsRequest>(answer_version, frame)?;
+    let response = shared.decode::<ApiVersionsRequest>(response_version, frame)?;
     ClientError::check(response.error_code, || format!("{}", shared.peer), None)?;
-    shared.throttle(api, answer_version, response.throttle_time_ms);
+    shared.throttle(api, response_version, response.throttle_time_ms);
     Ok(response)
 }
 
@@ -708,7 +708,7 @@ async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, Client
     }
     let slot = shared.slots.acquire(1).await;
     let timeout = shared.request_timeout;
-    let answer = shared.send(
+    let response = shared.send(
         slot,
         Api::ApiVersions,
         timeout,
@@ -721,7 +721,7 @@ async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, Client
             )?])
         },
     )?;
-    answer.await
+    response.await
 }
 
 fn versions_of(response: &ApiVersionsResponse) -> Vec<(Api, Versions)> {

@@ -306,7 +306,7 @@ async fn follow_added_partitions(
 /// broker responds.
 async fn outlast_outages(session: &Session, args: &ConsumeArgs) -> Result<()> {
     if !args.has_end() {
-        return session.tell_of_outages().await;
+        return session.log_outages().await;
     }
     let patience = session.client.options().api_timeout;
     Err(session.client.lost(patience).await.into())

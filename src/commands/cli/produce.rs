@@ -146,11 +146,11 @@ pub(super) async fn produce(
             return ended.map(ControlFlow::Continue);
         }
         // A second signal does not wait for this.
-        let waiting = tell_of_waiting(session, &deliveries, delivery_timeout);
+        let waiting = log_waiting(session, &deliveries, delivery_timeout);
         or(producer.flush(), waiting).await;
         sent
     };
-    let sent = or(sending, session.tell_of_outages()).await;
+    let sent = or(sending, session.log_outages()).await;
     if is_transactional {
         return sent.map(drop);
     }
@@ -199,7 +199,7 @@ async fn end_transaction(
 }
 
 /// After a signal, logs what the command is waiting for. Never returns.
-async fn tell_of_waiting(session: &Session, deliveries: &RefCell<Deliveries>, timeout: Duration) {
+async fn log_waiting(session: &Session, deliveries: &RefCell<Deliveries>, timeout: Duration) {
     session.reactor.stopped(&session.stop).await;
     // From then on a second signal counts.
     session.reactor.sleep(SECOND_SIGNAL_AFTER).await;
@@ -452,16 +452,16 @@ impl Layout {
             .collect()
     }
 
-    /// Without the key delimiter in it, all of `piece` is the value.
-    fn record<'a>(&'a self, piece: &'a [u8], headers: &'a [Header<'a>]) -> ProducerRecord<'a> {
-        let stripped = piece.strip_suffix(b"\r").filter(|_| self.strips_return);
-        let piece = stripped.unwrap_or(piece);
+    /// Without the key delimiter in it, all of `chunk` is the value.
+    fn record<'a>(&'a self, chunk: &'a [u8], headers: &'a [Header<'a>]) -> ProducerRecord<'a> {
+        let stripped = chunk.strip_suffix(b"\r").filter(|_| self.strips_return);
+        let chunk = stripped.unwrap_or(chunk);
         let (key, value) = match &self.key_delimiter {
-            Some(delimiter) => match find(piece, delimiter) {
-                Some(at) => (Some(&piece[..at]), &piece[at + delimiter.len()..]),
-                None => (None, piece),
+            Some(delimiter) => match find(chunk, delimiter) {
+                Some(at) => (Some(&chunk[..at]), &chunk[at + delimiter.len()..]),
+                None => (None, chunk),
             },
-            None => (self.key.as_deref(), piece),
+            None => (self.key.as_deref(), chunk),
         };
         let present = |bytes: &&[u8]| self.null_marker.as_deref() != Some(*bytes);
         ProducerRecord {
@@ -505,10 +505,10 @@ impl Splitter {
     fn next(&mut self) -> Option<&[u8]> {
         match find(&self.buffer[self.searched..], &self.delimiter) {
             Some(ahead) => {
-                let piece = self.start..self.searched + ahead;
-                self.start = piece.end + self.delimiter.len();
+                let chunk = self.start..self.searched + ahead;
+                self.start = chunk.end + self.delimiter.len();
                 self.searched = self.start;
-                Some(&self.buffer[piece])
+                Some(&self.buffer[chunk])
             }
             None => {
                 // The end may be the beginning of a delimiter.

@@ -117,7 +117,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
             // The run has failed even if the statistics cannot be printed.
             let _ = print(&tally, args, &outcome);
             print_error(format!("ringlog: seed {seed}: {violation}"));
-            tell_how_to_replay(args, options);
+            print_how_to_replay(args, options);
             bail!("seed {seed} failed");
         }
         last = Some(outcome);
@@ -154,7 +154,7 @@ fn print_error(line: impl std::fmt::Display) {
 }
 
 /// Prints the command that reproduces a failing seed, and the shortest one found.
-fn tell_how_to_replay(args: &SimArgs, options: SeedOptions) {
+fn print_how_to_replay(args: &SimArgs, options: SeedOptions) {
     print_error(format!(
         "ringlog: to reproduce, run: {}",
         args.command(&options)
@@ -205,7 +205,7 @@ fn exit_on_panic(args: &SimArgs, options: SeedOptions) {
             "ringlog: seed {}: a broker assertion failed",
             options.seed
         ));
-        tell_how_to_replay(&args, options);
+        print_how_to_replay(&args, options);
         std::process::exit(1);
     }));
 }

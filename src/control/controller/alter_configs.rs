@@ -29,7 +29,7 @@ use super::request::{
 use super::tiering::keep_restore_source;
 
 /// Why one resource is not changed.
-pub(super) struct Refusal(pub(super) KafkaErrorCode, pub(super) String);
+pub(super) struct ApiError(pub(super) KafkaErrorCode, pub(super) String);
 
 impl Controller {
     /// Only the broker `validated` may get new values for the store keys of its listeners.
@@ -55,10 +55,10 @@ impl Controller {
                     .and_then(|()| self.alter_client_metrics(&resource, &mut subscription_count)),
                 _ => self.alter_resource(&resource, validated),
             };
-            let refused = altered.map(|altered| records.extend(altered)).err();
-            let (error, message) = match refused {
+            let rejected = altered.map(|altered| records.extend(altered)).err();
+            let (error, message) = match rejected {
                 None => (KafkaErrorCode::NONE, None),
-                Some(Refusal(error, message)) => (error, Some(message)),
+                Some(ApiError(error, message)) => (error, Some(message)),
             };
             results.push(AlterResult {
                 resource_type: resource.resource_type,
@@ -88,7 +88,7 @@ impl Controller {
         &self,
         resource: &AlterResource,
         validated: Option<NodeId>,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, ApiError> {
         check_names(&resource.change)?;
         let (resource, current, wanted) = match self.resource_of(resource)? {
             Target::Topic(target) => {
@@ -97,7 +97,7 @@ impl Controller {
                 self.check_topic(&target.name, &wanted)?;
                 keep_restore_source(&resource.change, &current, &mut wanted)
                     .and_then(|()| self.check_tiered_topic(&target.name, &current, &wanted))
-                    .map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
+                    .map_err(|message| ApiError(KafkaErrorCode::INVALID_CONFIG, message))?;
                 add_cleanup_settings(&target.name, &mut wanted);
                 self.count_disabling(&current, &mut wanted);
                 (target, current, wanted)
@@ -114,11 +114,11 @@ impl Controller {
             }
         };
         let storable = self.image.check_storable(&current, &wanted);
-        storable.map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
+        storable.map_err(|message| ApiError(KafkaErrorCode::INVALID_CONFIG, message))?;
         Ok(config_records(&resource, &current, wanted))
     }
 
-    fn resource_of(&self, resource: &AlterResource) -> Result<Target, Refusal> {
+    fn resource_of(&self, resource: &AlterResource) -> Result<Target, ApiError> {
         if resource.resource_type == ConfigResourceType::Topic as i8 {
             return Ok(Target::Topic(ConfigResource::topic(resource.name.as_str())));
         }
@@ -161,19 +161,19 @@ impl Controller {
         set.map(|set| Overrides::clone(set)).unwrap_or_default()
     }
 
-    fn check_topic(&self, name: &str, wanted: &Overrides) -> Result<(), Refusal> {
+    fn check_topic(&self, name: &str, wanted: &Overrides) -> Result<(), ApiError> {
         if name.is_empty() {
             let message = "Default topic resources are not allowed.";
             return Err(invalid(message.to_owned()));
         }
         validate_topic_name(name)
-            .map_err(|message| Refusal(KafkaErrorCode::INVALID_TOPIC_EXCEPTION, message))?;
+            .map_err(|message| ApiError(KafkaErrorCode::INVALID_TOPIC_EXCEPTION, message))?;
         self.dynamic()
             .topic(wanted)
-            .map_err(|error| Refusal(KafkaErrorCode::INVALID_CONFIG, error.to_string()))?;
+            .map_err(|error| ApiError(KafkaErrorCode::INVALID_CONFIG, error.to_string()))?;
         match self.image.topic_by_name(name) {
             Some(_) => Ok(()),
-            None => Err(Refusal(
+            None => Err(ApiError(
                 KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                 format!("The topic '{name}' does not exist."),
             )),
@@ -185,7 +185,7 @@ impl Controller {
         level: BrokerLevel,
         current: &Overrides,
         wanted: &Overrides,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         // Unchanged settings that are no longer valid must not fail this request.
         let is_asked = |(name, value): &(&String, &String)| current.get(*name) != Some(*value);
         let is_sound = |name: &String| table::broker_key(name).is_some_and(|key| key.dynamic);
@@ -199,7 +199,7 @@ impl Controller {
                 InvalidBrokerConfig::UnknownName { .. } => KafkaErrorCode::INVALID_CONFIG,
                 _ => KafkaErrorCode::INVALID_REQUEST,
             };
-            Refusal(code, error.to_string())
+            ApiError(code, error.to_string())
         })
     }
 }
@@ -210,8 +210,8 @@ enum Target {
     Broker(ConfigResource, BrokerLevel),
 }
 
-pub(super) fn invalid(message: String) -> Refusal {
-    Refusal(KafkaErrorCode::INVALID_REQUEST, message)
+pub(super) fn invalid(message: String) -> ApiError {
+    ApiError(KafkaErrorCode::INVALID_REQUEST, message)
 }
 
 /// Returns the resources that appear more than once.
@@ -228,7 +228,7 @@ fn repeated_resources(resources: &[AlterResource]) -> BTreeSet<(i8, String)> {
 }
 
 /// Checks that each key appears once, and has a value unless it is deleted.
-fn check_names(change: &ConfigChange) -> Result<(), Refusal> {
+fn check_names(change: &ConfigChange) -> Result<(), ApiError> {
     let names: Vec<(&str, bool)> = match change {
         ConfigChange::Each(operations) => operations
             .iter()
@@ -270,7 +270,7 @@ fn operate(
     wanted: &mut Overrides,
     operation: &ConfigOperation,
     key: Option<&'static Key>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let name = &operation.name;
     let value = operation.value.clone().unwrap_or_default();
     match operation.operation {
@@ -281,7 +281,7 @@ fn operate(
             let list = key.filter(|key| key.kind == Kind::List);
             let Some(key) = list else {
                 let verb = if appends { "APPEND" } else { "SUBTRACT" };
-                return Err(Refusal(
+                return Err(ApiError(
                     KafkaErrorCode::INVALID_CONFIG,
                     format!("Can't {verb} to key {name} because its type is not LIST."),
                 ));
@@ -324,7 +324,7 @@ pub(super) fn wanted(
     change: &ConfigChange,
     current: &Overrides,
     key_of: fn(&str) -> Option<&'static Key>,
-) -> Result<Overrides, Refusal> {
+) -> Result<Overrides, ApiError> {
     match change {
         ConfigChange::Replace(values) => {
             let values = values.iter();

@@ -5,7 +5,7 @@ use ringlog_machines::metadata::{ConfigResource, MetadataRecord};
 use ringlog_settings::config::Overrides;
 use ringlog_settings::config::client_metrics::{self, Subscription, TEXT_SIZE_MAX};
 
-use super::alter_configs::{Refusal, config_records, invalid, wanted};
+use super::alter_configs::{ApiError, config_records, invalid, wanted};
 use super::machine::Controller;
 use super::request::AlterResource;
 
@@ -18,7 +18,7 @@ impl Controller {
         &self,
         resource: &AlterResource,
         count: &mut usize,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, ApiError> {
         let name = resource.name.as_str();
         if !(1..=TEXT_SIZE_MAX).contains(&name.len()) {
             return Err(invalid(format!(
@@ -32,11 +32,11 @@ impl Controller {
         let current = self.image.client_metrics().get(name);
         let current = current.map(|it| Overrides::clone(it)).unwrap_or_default();
         let wanted = wanted(&resource.change, &current, client_metrics::key)?;
-        Subscription::parse(&wanted).map_err(|error| Refusal(error.code(), error.to_string()))?;
+        Subscription::parse(&wanted).map_err(|error| ApiError(error.code(), error.to_string()))?;
         if current.is_empty() && !wanted.is_empty() {
             if *count >= SUBSCRIPTION_COUNT_MAX {
                 let message = format!("At most {SUBSCRIPTION_COUNT_MAX} subscriptions can exist.");
-                return Err(Refusal(KafkaErrorCode::POLICY_VIOLATION, message));
+                return Err(ApiError(KafkaErrorCode::POLICY_VIOLATION, message));
             }
             *count += 1;
         }

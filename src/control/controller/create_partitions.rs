@@ -9,7 +9,7 @@ use super::create_topics::RECORDS_PER_REQUEST_MAX;
 use super::directories::DirectoryPlacer;
 use super::internal_topics::check_may_grow;
 use super::machine::Controller;
-use super::placement::{Placement, Refusal};
+use super::placement::{ApiError, Placement};
 use super::request::{
     ControllerResponse, CreatePartitions, CreatePartitionsResult, Decision, GrownTopic,
 };
@@ -42,7 +42,7 @@ impl Controller {
             let (error, message) = match grown {
                 None => (KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None),
                 Some(Ok(())) => (KafkaErrorCode::NONE, None),
-                Some(Err(Refusal(error, message))) => (error, Some(message)),
+                Some(Err(ApiError(error, message))) => (error, Some(message)),
             };
             results.push(CreatePartitionsResult {
                 name: topic.name,
@@ -59,7 +59,7 @@ impl Controller {
         }
     }
 
-    fn check_not_mirrored(&self, topic: &TopicImage) -> Result<(), Refusal> {
+    fn check_not_mirrored(&self, topic: &TopicImage) -> Result<(), ApiError> {
         let Some(mirrored) = self.image.mirrored_topic(topic.topic_id) else {
             return Ok(());
         };
@@ -67,7 +67,7 @@ impl Controller {
             "The topic is mirrored by `{}`. Add the partitions at the source.",
             mirrored.mirror
         );
-        Err(Refusal(KafkaErrorCode::POLICY_VIOLATION, message))
+        Err(ApiError(KafkaErrorCode::POLICY_VIOLATION, message))
     }
 
     pub(super) fn grow(
@@ -76,11 +76,11 @@ impl Controller {
         topic: &TopicImage,
         records: &mut Vec<MetadataRecord>,
         placer: &mut DirectoryPlacer,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let present = topic.partitions.len();
         let additional = additional(grown, present)?;
         if additional > RECORDS_PER_REQUEST_MAX - records.len() {
-            return Err(Refusal(
+            return Err(ApiError(
                 KafkaErrorCode::POLICY_VIOLATION,
                 "Excessively large number of partitions per request.".to_owned(),
             ));
@@ -95,7 +95,7 @@ impl Controller {
         grown: &GrownTopic,
         topic: &TopicImage,
         additional: usize,
-    ) -> Result<Placement, Refusal> {
+    ) -> Result<Placement, ApiError> {
         let present = topic.partitions.len();
         let first = TopicIdPartition {
             topic_id: topic.topic_id,
@@ -112,7 +112,7 @@ impl Controller {
             let factor = i16::try_from(replica_count).unwrap_or(i16::MAX);
             return self
                 .spread(topic.topic_id, partitions, factor)
-                .map_err(|message| Refusal(KafkaErrorCode::INVALID_REPLICATION_FACTOR, message));
+                .map_err(|message| ApiError(KafkaErrorCode::INVALID_REPLICATION_FACTOR, message));
         };
         for (broker_ids, partition) in assignments.iter().zip(present..) {
             self.check_assignment(broker_ids, Some(replica_count))?;
@@ -131,8 +131,8 @@ fn partitions_max(topic: &str) -> usize {
 }
 
 /// Returns how many partitions to add to a topic that has `present` of them.
-fn additional(grown: &GrownTopic, present: usize) -> Result<usize, Refusal> {
-    let invalid = |message| Err(Refusal(KafkaErrorCode::INVALID_PARTITIONS, message));
+fn additional(grown: &GrownTopic, present: usize) -> Result<usize, ApiError> {
+    let invalid = |message| Err(ApiError(KafkaErrorCode::INVALID_PARTITIONS, message));
     let wanted = usize::try_from(grown.count).unwrap_or(0);
     if wanted == present {
         return invalid(format!("Topic already has {present} partition(s)."));
@@ -153,7 +153,7 @@ fn additional(grown: &GrownTopic, present: usize) -> Result<usize, Refusal> {
     }
     let additional = wanted - present;
     match &grown.assignments {
-        Some(assignments) if assignments.len() != additional => Err(Refusal(
+        Some(assignments) if assignments.len() != additional => Err(ApiError(
             KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
             format!(
                 "Attempted to add {additional} additional partition(s), but only {} assignment(s) \

@@ -12,7 +12,7 @@ use ringlog_machines::metadata::{
 use super::directories::DirectoryPlacer;
 use super::internal_topics::add_cleanup_settings;
 use super::machine::Controller;
-use super::placement::{Placement, Refusal};
+use super::placement::{ApiError, Placement};
 use super::request::{ControllerResponse, CreateTopicResult, CreateTopics, Decision, NewTopic};
 
 /// The most records of one request, and so of one atomic batch (Kafka's `MAX_RECORDS_PER_USER_OP`).
@@ -34,13 +34,13 @@ impl Controller {
         let mut results = Vec::new();
         for topic in topics {
             let created = match refuse_all {
-                true => Err(Refusal(
+                true => Err(ApiError(
                     KafkaErrorCode::POLICY_VIOLATION,
                     "Excessively large number of partitions per request.".to_owned(),
                 )),
                 false => self.create_topic(&topic, &mut records, &mut placer),
             };
-            results.push(created.unwrap_or_else(|Refusal(error, message)| {
+            results.push(created.unwrap_or_else(|ApiError(error, message)| {
                 CreateTopicResult::error(&topic.name, error, message)
             }));
         }
@@ -94,13 +94,13 @@ impl Controller {
             }
             let topic = self.auto_created(name, topic_id);
             let created = match self.too_many_records(&topic, records.len()) {
-                true => Err(Refusal(
+                true => Err(ApiError(
                     KafkaErrorCode::POLICY_VIOLATION,
                     "Excessively large number of partitions per request.".to_owned(),
                 )),
                 false => self.create_topic(&topic, &mut records, &mut placer),
             };
-            results.push(created.unwrap_or_else(|Refusal(error, message)| {
+            results.push(created.unwrap_or_else(|ApiError(error, message)| {
                 CreateTopicResult::error(&topic.name, error, message)
             }));
         }
@@ -173,13 +173,13 @@ impl Controller {
         topic: &NewTopic,
         records: &mut Vec<MetadataRecord>,
         placer: &mut DirectoryPlacer,
-    ) -> Result<CreateTopicResult, Refusal> {
+    ) -> Result<CreateTopicResult, ApiError> {
         self.check_name(&topic.name)?;
         let mut configs = self.check_configs(topic)?;
         add_cleanup_settings(&topic.name, &mut configs);
         let placement = self.place(topic)?;
         self.check_restore(&configs, placement.len(), records)
-            .map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
+            .map_err(|message| ApiError(KafkaErrorCode::INVALID_CONFIG, message))?;
         records.push(MetadataRecord::Topic(TopicRecord {
             topic_id: topic.topic_id,
             name: topic.name.as_str().into(),
@@ -203,16 +203,16 @@ impl Controller {
         })
     }
 
-    fn check_name(&self, name: &str) -> Result<(), Refusal> {
+    fn check_name(&self, name: &str) -> Result<(), ApiError> {
         if name == CLUSTER_METADATA_TOPIC {
             let message = format!("Creation of internal topic {name} is prohibited.");
-            return Err(Refusal(KafkaErrorCode::INVALID_REQUEST, message));
+            return Err(ApiError(KafkaErrorCode::INVALID_REQUEST, message));
         }
         if self.image.topic_by_name(name).is_some() {
             let message = format!("Topic '{name}' already exists.");
-            return Err(Refusal(KafkaErrorCode::TOPIC_ALREADY_EXISTS, message));
+            return Err(ApiError(KafkaErrorCode::TOPIC_ALREADY_EXISTS, message));
         }
-        let invalid = |message| Refusal(KafkaErrorCode::INVALID_TOPIC_EXCEPTION, message);
+        let invalid = |message| ApiError(KafkaErrorCode::INVALID_TOPIC_EXCEPTION, message);
         validate_topic_name(name).map_err(invalid)?;
         let colliding = collision_key(name).and_then(|key| self.colliding.get(&key)?.first());
         match colliding {
@@ -223,8 +223,8 @@ impl Controller {
         }
     }
 
-    fn check_configs(&self, topic: &NewTopic) -> Result<BTreeMap<String, String>, Refusal> {
-        let invalid = |message| Refusal(KafkaErrorCode::INVALID_CONFIG, message);
+    fn check_configs(&self, topic: &NewTopic) -> Result<BTreeMap<String, String>, ApiError> {
+        let invalid = |message| ApiError(KafkaErrorCode::INVALID_CONFIG, message);
         let mut configs = BTreeMap::new();
         let mut without_value = Vec::new();
         for (key, value) in &topic.configs {
@@ -250,21 +250,21 @@ impl Controller {
         Ok(configs)
     }
 
-    fn place(&self, topic: &NewTopic) -> Result<Placement, Refusal> {
+    fn place(&self, topic: &NewTopic) -> Result<Placement, ApiError> {
         if !topic.assignments.is_empty() {
             return self.place_manually(topic);
         }
         if topic.replication_factor < -1 || topic.replication_factor == 0 {
             let message =
                 "Replication factor must be larger than 0, or -1 to use the default value.";
-            return Err(Refusal(
+            return Err(ApiError(
                 KafkaErrorCode::INVALID_REPLICATION_FACTOR,
                 message.to_owned(),
             ));
         }
         if topic.partition_count < -1 || topic.partition_count == 0 {
             let message = "Number of partitions was set to an invalid non-positive value.";
-            return Err(Refusal(
+            return Err(ApiError(
                 KafkaErrorCode::INVALID_PARTITIONS,
                 message.to_owned(),
             ));
@@ -276,7 +276,7 @@ impl Controller {
         let partitions = 0..self.partitions_wanted(topic);
         self.spread(topic.topic_id, partitions, replication_factor)
             .map_err(|message| {
-                Refusal(
+                ApiError(
                     KafkaErrorCode::INVALID_REPLICATION_FACTOR,
                     format!(
                         "Unable to replicate the partition {replication_factor} time(s): {message}"
@@ -285,10 +285,10 @@ impl Controller {
             })
     }
 
-    fn place_manually(&self, topic: &NewTopic) -> Result<Placement, Refusal> {
+    fn place_manually(&self, topic: &NewTopic) -> Result<Placement, ApiError> {
         let invalid = |message: &str| {
             let message = format!("A manual partition assignment was specified, but {message}");
-            Refusal(KafkaErrorCode::INVALID_REQUEST, message)
+            ApiError(KafkaErrorCode::INVALID_REQUEST, message)
         };
         if topic.replication_factor != -1 {
             return Err(invalid("replication factor was not set to -1."));
@@ -301,7 +301,7 @@ impl Controller {
         for assignment in &topic.assignments {
             let partition = assignment.partition;
             if placed.contains_key(&partition) {
-                return Err(Refusal(
+                return Err(ApiError(
                     KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
                     format!(
                         "Found multiple manual partition assignments for partition {partition}"
@@ -314,7 +314,7 @@ impl Controller {
             placed.insert(partition, assignment.broker_ids.clone());
         }
         if placed.keys().copied().ne(0..placed.len() as i32) {
-            return Err(Refusal(
+            return Err(ApiError(
                 KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
                 "partitions should be a consecutive 0-based integer sequence".to_owned(),
             ));

@@ -58,14 +58,14 @@ impl Controller {
         records: &mut Vec<MetadataRecord>,
     ) -> Option<DeleteTopicResult> {
         let by_id = reference.topic_id != TopicId::ZERO;
-        let refused = match (&reference.name, by_id) {
+        let rejected = match (&reference.name, by_id) {
             (None, false) => Some("Neither topic name nor id were specified."),
             (Some(_), true) => Some("You may not specify both topic name and topic id."),
             (Some(_), false) if repeated => Some("Duplicate topic name."),
             (None, true) if repeated => Some("Duplicate topic id."),
             _ => None,
         };
-        if let Some(message) = refused {
+        if let Some(message) = rejected {
             let error = KafkaErrorCode::INVALID_REQUEST;
             return Some(deletion_failed(reference, error, message));
         }

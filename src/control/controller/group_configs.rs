@@ -4,7 +4,7 @@ use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::metadata::{ConfigResource, MetadataRecord};
 use ringlog_settings::config::{VALUE_SIZE_MAX, group_overrides};
 
-use super::alter_configs::{Refusal, config_records, invalid, wanted};
+use super::alter_configs::{ApiError, config_records, invalid, wanted};
 use super::machine::Controller;
 use super::request::AlterResource;
 
@@ -17,7 +17,7 @@ impl Controller {
         &self,
         resource: &AlterResource,
         room: &mut usize,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, ApiError> {
         if resource.name.is_empty() {
             let message = "Default group resources are not allowed.";
             return Err(invalid(message.to_owned()));
@@ -30,16 +30,16 @@ impl Controller {
         let current = current.cloned().unwrap_or_default();
         let wanted = wanted(&resource.change, &current, group_overrides::key)?;
         let wanted = group_overrides::validate(&self.config.settings, &wanted)
-            .map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
+            .map_err(|message| ApiError(KafkaErrorCode::INVALID_CONFIG, message))?;
         let storable = self.image.check_storable(&current, &wanted);
-        storable.map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
+        storable.map_err(|message| ApiError(KafkaErrorCode::INVALID_CONFIG, message))?;
         if current.is_empty() && !wanted.is_empty() {
             *room = room.checked_sub(1).ok_or_else(|| {
                 let message = format!(
                     "At most {CONFIGURED_GROUPS_MAX} groups can have settings. Delete those of \
                      groups that no longer exist."
                 );
-                Refusal(KafkaErrorCode::POLICY_VIOLATION, message)
+                ApiError(KafkaErrorCode::POLICY_VIOLATION, message)
             })?;
         }
         let group = ConfigResource::group(resource.name.as_str());

@@ -6,7 +6,7 @@ use ringlog_machines::metadata::{
 };
 use ringlog_settings::config::Overrides;
 
-use super::placement::Refusal;
+use super::placement::ApiError;
 
 /// Adds the cleanup settings that an internal topic needs, unless they are set. The broker's
 /// defaults would delete live state by its age.
@@ -29,7 +29,7 @@ pub(super) fn add_cleanup_settings(topic: &str, overrides: &mut Overrides) {
 }
 
 /// Rejects more partitions for an internal topic, because their count decides each coordinator.
-pub(super) fn check_may_grow(topic: &str) -> Result<(), Refusal> {
+pub(super) fn check_may_grow(topic: &str) -> Result<(), ApiError> {
     if !is_internal_topic(topic) {
         return Ok(());
     }
@@ -37,5 +37,5 @@ pub(super) fn check_may_grow(topic: &str) -> Result<(), Refusal> {
         "The partition count of the internal topic {topic} cannot change: groups and \
          transactional IDs would move to partitions that lack their state."
     );
-    Err(Refusal(KafkaErrorCode::POLICY_VIOLATION, message))
+    Err(ApiError(KafkaErrorCode::POLICY_VIOLATION, message))
 }

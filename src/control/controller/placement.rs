@@ -15,7 +15,7 @@ pub(super) const NO_USABLE_BROKER: &str =
 
 /// A rejection: the error code and its message.
 #[derive(Debug)]
-pub(super) struct Refusal(pub(super) KafkaErrorCode, pub(super) String);
+pub(super) struct ApiError(pub(super) KafkaErrorCode, pub(super) String);
 
 /// The replicas of several partitions, in partition order.
 pub(super) type Placement = Vec<Vec<NodeId>>;
@@ -82,13 +82,16 @@ impl Controller {
         &self,
         broker_ids: &[NodeId],
         replica_count: Option<usize>,
-    ) -> Result<(), Refusal> {
-        let refuse = |what: String| {
+    ) -> Result<(), ApiError> {
+        let reject = |what: String| {
             let message = format!("The manual partition assignment includes {what}");
-            Err(Refusal(KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
+            Err(ApiError(
+                KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
+                message,
+            ))
         };
         if broker_ids.is_empty() {
-            return refuse("an empty replica list.".to_owned());
+            return reject("an empty replica list.".to_owned());
         }
         // Kafka checks them in sorted order.
         let mut sorted = broker_ids.to_vec();
@@ -96,21 +99,21 @@ impl Controller {
         let mut previous = None;
         for broker in sorted {
             if self.image.broker(broker).is_none() {
-                return refuse(format!(
+                return reject(format!(
                     "broker {broker}, but no such broker is registered."
                 ));
             }
             if self.is_cordoned(broker) {
-                return refuse(format!(
+                return reject(format!(
                     "broker {broker}, but all its log directories are cordoned."
                 ));
             }
             if previous.replace(broker) == Some(broker) {
-                return refuse(format!("the broker {broker} more than once."));
+                return reject(format!("the broker {broker} more than once."));
             }
         }
         match replica_count {
-            Some(before) if before != broker_ids.len() => refuse(format!(
+            Some(before) if before != broker_ids.len() => reject(format!(
                 "a partition with {} replica(s), but this is not consistent with previous \
                  partitions, which have {before} replica(s).",
                 broker_ids.len()
@@ -124,7 +127,7 @@ impl Controller {
         &self,
         broker_ids: &[NodeId],
         partition: impl Display,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         if broker_ids.iter().any(|id| self.image.is_active(*id)) {
             return Ok(());
         }
@@ -132,7 +135,10 @@ impl Controller {
             "All brokers specified in the manual partition assignment for partition {partition} \
              are fenced or in controlled shutdown."
         );
-        Err(Refusal(KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
+        Err(ApiError(
+            KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
+            message,
+        ))
     }
 
     /// The records of a topic's new partitions, numbered from `first` on.

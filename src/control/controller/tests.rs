@@ -161,21 +161,21 @@ fn defaults_come_from_the_broker() {
 type Change = fn(NewTopic) -> NewTopic;
 
 /// Each topic, changed so, is rejected with this code and message, and leaves no trace.
-fn check_refusals(cases: &[(&str, Change, KafkaErrorCode, &str)]) {
+fn check_rejections(cases: &[(&str, Change, KafkaErrorCode, &str)]) {
     let mut driven = Driven::new();
     driven.created("there_is");
     let before = driven.controller.image().clone();
     for (name, change, error, message) in cases {
         let topic = change(driven.topic(name));
-        let answer = driven.create_one(topic);
-        assert_eq!(answer, (*error, Some((*message).to_owned())), "{name}");
+        let response = driven.create_one(topic);
+        assert_eq!(response, (*error, Some((*message).to_owned())), "{name}");
     }
     assert_eq!(*driven.controller.image(), before);
 }
 
 #[test]
-fn a_bad_name_is_refused_with_kafkas_message() {
-    check_refusals(&[
+fn a_bad_name_is_rejected_with_kafkas_message() {
+    check_rejections(&[
         (
             "a/b",
             |t| t,
@@ -205,8 +205,8 @@ fn a_bad_name_is_refused_with_kafkas_message() {
 }
 
 #[test]
-fn bad_numbers_are_refused_with_kafkas_message() {
-    check_refusals(&[
+fn bad_numbers_are_rejected_with_kafkas_message() {
+    check_rejections(&[
         (
             "a",
             |mut t| {
@@ -258,8 +258,8 @@ fn bad_numbers_are_refused_with_kafkas_message() {
 }
 
 #[test]
-fn bad_configs_are_refused_with_kafkas_message() {
-    check_refusals(&[
+fn bad_configs_are_rejected_with_kafkas_message() {
+    check_rejections(&[
         (
             "a",
             |mut t| {
@@ -282,8 +282,8 @@ fn bad_configs_are_refused_with_kafkas_message() {
 }
 
 #[test]
-fn a_bad_assignment_is_refused_with_kafkas_message() {
-    check_refusals(&[
+fn a_bad_assignment_is_rejected_with_kafkas_message() {
+    check_rejections(&[
         (
             "a",
             |mut t| {
@@ -512,7 +512,7 @@ fn topics_are_deleted_by_name_and_by_id() {
 }
 
 #[test]
-fn a_bad_deletion_is_refused_with_kafkas_code() {
+fn a_bad_deletion_is_rejected_with_kafkas_code() {
     let mut driven = Driven::new();
     let a = driven.created("a");
     let nowhere = TopicId([200; 16]);
@@ -637,8 +637,9 @@ fn a_restart_starts_a_new_leader_epoch() {
 fn partitions_are_led_in_later_epochs_than_an_earlier_start_has_noted() {
     let mut driven = Driven::new();
     driven.created("a");
-    for (broker_epoch, noted, led_in) in [(20, 0, 1), (30, 7, 8), (40, 3, 9), (50, i32::MAX, 10)] {
-        driven.controller.recall_epoch(noted);
+    for (broker_epoch, recorded, led_in) in [(20, 0, 1), (30, 7, 8), (40, 3, 9), (50, i32::MAX, 10)]
+    {
+        driven.controller.recall_epoch(recorded);
         driven.register(7, broker_epoch);
         let mut delta = MetadataDelta::default();
         for record in driven.controller.lead_all_in_latest_epoch() {

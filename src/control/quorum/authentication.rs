@@ -29,19 +29,19 @@ const COMPLETE: u8 = 1;
 const REJECTED: u8 = 2;
 
 /// Why the controller listener turned a peer away.
-pub enum Refusal<'a> {
+pub enum Rejection<'a> {
     Unauthenticated { reason: &'a str },
     Unauthorized { principal: &'a str },
 }
 
-type ReportRefusal = Arc<dyn Fn(Timestamp, SocketAddr, Refusal<'_>) + Send + Sync>;
+type ReportRejection = Arc<dyn Fn(Timestamp, SocketAddr, Rejection<'_>) + Send + Sync>;
 
 /// The security of the controller listeners. The default is PLAINTEXT.
 #[derive(Clone, Default)]
 pub struct QuorumSecurity {
     pub listener: ListenerSecurity,
     pub credentials: PeerCredentials,
-    pub on_refusal: Option<ReportRefusal>,
+    pub on_rejection: Option<ReportRejection>,
 }
 
 impl std::fmt::Debug for QuorumSecurity {
@@ -51,9 +51,9 @@ impl std::fmt::Debug for QuorumSecurity {
 }
 
 impl QuorumSecurity {
-    pub(super) fn report(&self, reactor: &Reactor, peer: SocketAddr, refusal: Refusal<'_>) {
-        if let Some(report) = &self.on_refusal {
-            report(reactor.wall_clock(), peer, refusal);
+    pub(super) fn report(&self, reactor: &Reactor, peer: SocketAddr, rejection: Rejection<'_>) {
+        if let Some(report) = &self.on_rejection {
+            report(reactor.wall_clock(), peer, rejection);
         }
     }
 
@@ -78,15 +78,15 @@ impl QuorumSecurity {
             return Ok((stream, ANONYMOUS.to_owned()));
         };
         let peer = stream.peer_address();
-        let refuse = |error: LinkError| {
+        let reject = |error: LinkError| {
             let reason = &error.to_string();
-            self.report(reactor, peer, Refusal::Unauthenticated { reason });
+            self.report(reactor, peer, Rejection::Unauthenticated { reason });
             error
         };
         let stream = match stream.accept_tls(tls.config()).await {
             Ok(stream) => stream,
             Err(error) if error.kind() == ErrorKind::InvalidData => {
-                return Err(refuse(error.into()));
+                return Err(reject(error.into()));
             }
             Err(error) => return Err(error.into()),
         };
@@ -95,7 +95,7 @@ impl QuorumSecurity {
         }
         let principal = tls.principal(stream.peer_certificate().as_deref());
         let principal =
-            principal.map_err(|it| refuse(AuthenticationError::Credentials(it).into()))?;
+            principal.map_err(|it| reject(AuthenticationError::Credentials(it).into()))?;
         Ok((stream, principal))
     }
 }
@@ -112,10 +112,10 @@ pub(super) async fn log_in(
     let started = sasl::log_in(reactor, client, host, timeout / 2).await;
     let (mut exchange, token) =
         started.map_err(|it| AuthenticationError::Credentials(it.into()))?;
-    let mut pieces = vec![Bytes::from_static(SASL_PREAMBLE)];
-    pieces.extend(frame(WHOLE, client.mechanism().to_owned().into()));
-    pieces.extend(frame(WHOLE, token.into()));
-    writer.send(&pieces).await?;
+    let mut chunks = vec![Bytes::from_static(SASL_PREAMBLE)];
+    chunks.extend(frame(WHOLE, client.mechanism().to_owned().into()));
+    chunks.extend(frame(WHOLE, token.into()));
+    writer.send(&chunks).await?;
     for _ in 0..TOKEN_COUNT_MAX {
         let (_, reply) = incoming.frame().await?;
         let (&status, message) = reply.split_first().unwrap_or((&REJECTED, &[]));

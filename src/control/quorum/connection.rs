@@ -15,7 +15,7 @@ use ringlog_runtime::io::{
     Closer, Notify, OneshotSender, Reactor, Reader, Stream, Writer, oneshot,
 };
 
-use super::authentication::{self, QuorumSecurity, Refusal};
+use super::authentication::{self, QuorumSecurity, Rejection};
 use super::codec;
 use super::interface::KafkaClient;
 use super::link_error::{AcceptError, LinkError, PeerError, ProtocolError};
@@ -237,7 +237,7 @@ impl Socket {
                     authentication::authenticate(reactor, server, &mut incoming, &mut writer);
                 principal = exchange.await.inspect_err(|error| {
                     let reason = &error.to_string();
-                    security.report(reactor, from, Refusal::Unauthenticated { reason });
+                    security.report(reactor, from, Rejection::Unauthenticated { reason });
                 })?;
             }
             let peer = incoming.hello().await?;
@@ -294,8 +294,8 @@ fn split(
 
 async fn send_hello(writer: &mut Writer, hello: &Hello) -> Result<(), LinkError> {
     let [header, body] = frame(WHOLE, codec::json(hello).into());
-    let pieces = [Bytes::from_static(PREAMBLE), header, body];
-    Ok(writer.send(&pieces).await?)
+    let chunks = [Bytes::from_static(PREAMBLE), header, body];
+    Ok(writer.send(&chunks).await?)
 }
 
 async fn within<T>(
@@ -427,7 +427,7 @@ impl Channel {
     /// Takes all urgent messages and about one frame's worth of the others.
     fn take_frames(&self) -> Vec<Bytes> {
         let urgent = self.urgent.take().into_iter();
-        let mut pieces: Vec<Bytes> = urgent.flat_map(|body| frame(WHOLE, body)).collect();
+        let mut chunks: Vec<Bytes> = urgent.flat_map(|body| frame(WHOLE, body)).collect();
         let mut bulk = self.bulk.borrow_mut();
         let mut size = 0;
         while size < FRAME_SIZE_MAX
@@ -439,10 +439,10 @@ impl Channel {
                 bulk.pop_front();
             }
             size += part.len();
-            pieces.extend(frame(kind, part));
+            chunks.extend(frame(kind, part));
         }
         self.backlog.set(self.backlog() - size);
-        pieces
+        chunks
     }
 
     async fn send_all(
@@ -452,16 +452,16 @@ impl Channel {
         ping_interval: Duration,
     ) -> Result<(), LinkError> {
         loop {
-            let mut pieces = self.take_frames();
-            if pieces.is_empty() {
+            let mut chunks = self.take_frames();
+            if chunks.is_empty() {
                 let queued = reactor.timeout(ping_interval, self.queued.notified());
                 if queued.await.is_some() {
                     continue;
                 }
                 let [header, _] = frame(PING, Bytes::new());
-                pieces.push(header);
+                chunks.push(header);
             }
-            writer.send(&pieces).await?;
+            writer.send(&chunks).await?;
             if self.backlog() > 0 {
                 reactor.yield_now().await;
             }

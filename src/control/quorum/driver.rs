@@ -308,7 +308,7 @@ impl Node {
         }
         self.drive(|replica| replica.step(message));
         if let MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse = kind {
-            self.note_voter(from, peer);
+            self.record_voter(from, peer);
         }
     }
 

@@ -15,7 +15,7 @@ use raft::eraftpb::{Message, MessageType};
 use ringlog_base::types::{Monotonic, NodeId};
 use ringlog_runtime::io::{CpuShare, Listener, Semaphore, Stream};
 
-use super::authentication::Refusal;
+use super::authentication::Rejection;
 use super::connection::{Caller, Channel, Socket};
 use super::link_error::{AcceptError, LinkError, PeerError, ProtocolError};
 use super::membership::{Address, address_text, node_id_of};
@@ -338,8 +338,8 @@ impl Node {
         if application.allows_peer(principal, from.ip().to_canonical()) {
             return Ok(());
         }
-        let refusal = Refusal::Unauthorized { principal };
-        self.options.security.report(&self.reactor, from, refusal);
+        let rejection = Rejection::Unauthorized { principal };
+        self.options.security.report(&self.reactor, from, rejection);
         let principal = principal.to_owned();
         Err(AcceptError::Unauthorized { principal })
     }

@@ -50,7 +50,7 @@ mod voters;
 mod wire;
 mod writer;
 
-pub use authentication::{QuorumSecurity, Refusal};
+pub use authentication::{QuorumSecurity, Rejection};
 pub use error::ApplicationError;
 pub use file::{FileSummary, summarize_file};
 pub use handle::Quorum;

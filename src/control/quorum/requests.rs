@@ -143,7 +143,7 @@ impl Node {
         let is_voter = || self.replica.borrow().membership.contains(raft_id);
         let is_active = || self.status.get().active_term == Some(term);
         if !is_voter() {
-            self.note_observer(peer, index);
+            self.record_observer(peer, index);
             let news = async {
                 while is_active() && self.status.get().applied <= index {
                     self.changed.notified().await;
@@ -200,7 +200,7 @@ impl Node {
         }
     }
 
-    pub(super) fn note_voter(&self, raft_id: u64, peer: &Hello) {
+    pub(super) fn record_voter(&self, raft_id: u64, peer: &Hello) {
         let replica = self.replica.borrow();
         if let Some(progress) = replica.raw.raft.prs().get(raft_id)
             && replica.is_leader()
@@ -212,7 +212,7 @@ impl Node {
         }
     }
 
-    fn note_observer(&self, peer: &Hello, index: u64) {
+    fn record_observer(&self, peer: &Hello, index: u64) {
         let observers = &mut self.followers.borrow_mut().observers;
         let index = index.min(self.replica.borrow().last_index());
         let contact = self.contact(observers.get(&peer.key()), peer, index);

@@ -176,7 +176,7 @@ impl ProducerEntry {
     }
 
     /// Drops the batches that end at or after `offset`. Returns whether there were any.
-    pub(super) fn cut(&mut self, offset: Offset) -> bool {
+    pub(super) fn truncate_to(&mut self, offset: Offset) -> bool {
         let count = self.batches().partition_point(|it| it.last_offset < offset);
         if count == self.batches().len() {
             return false;

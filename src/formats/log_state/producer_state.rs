@@ -204,11 +204,11 @@ impl ProducerState {
 
     /// Drops the batches that end at or after `offset`. Returns the producers whose state before
     /// that offset must be read from the log and passed to [`ProducerState::restore`].
-    pub fn cut(&mut self, offset: Offset) -> Vec<ProducerId> {
+    pub fn truncate_to(&mut self, offset: Offset) -> Vec<ProducerId> {
         let (mut ids, cuts_transactions) = (Vec::new(), self.may_have_transactions_from(offset));
         self.entries.retain(|entry| {
             let is_whole = entry.producer_epoch == 0 && entry.has_first_batch();
-            let is_cut = entry.cut(offset);
+            let is_cut = entry.truncate_to(offset);
             let is_affected = match entry.is_transactional() {
                 true => is_cut || cuts_transactions,
                 false => is_cut && !is_whole,

@@ -178,7 +178,7 @@ pub struct FoundCheckpoints {
     pub newer_version: Option<i64>,
     /// A slot was written but is unreadable, after a power loss during a checkpoint or through
     /// corruption. The checkpoint that was found may then not be the newest.
-    pub has_spoilt_slot: bool,
+    pub has_corrupt_slot: bool,
 }
 
 impl FoundCheckpoints {
@@ -209,14 +209,14 @@ impl FoundCheckpoints {
         {
             self.newer_version = self.newer_version.max(Some(version));
         }
-        self.has_spoilt_slot |= !is_zero(bytes);
+        self.has_corrupt_slot |= !is_zero(bytes);
     }
 }
 
 fn is_zero(bytes: &[u8]) -> bool {
     const ZEROS: [u8; 4096] = [0; 4096];
-    let mut pieces = bytes.chunks(ZEROS.len());
-    pieces.all(|piece| *piece == ZEROS[..piece.len()])
+    let mut chunks = bytes.chunks(ZEROS.len());
+    chunks.all(|chunk| *chunk == ZEROS[..chunk.len()])
 }
 
 fn encode_producer(entry: &ProducerEntry, payload: &mut Vec<u8>) {

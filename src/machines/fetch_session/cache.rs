@@ -10,7 +10,7 @@ use ringlog_base::protocol::messages::FetchRequest;
 use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ringlog_base::types::{KafkaErrorCode, Lease, Monotonic, TOPIC_NAME_SIZE_MAX};
 
-use super::session::{FetchSession, PartitionAnswer, next_epoch};
+use super::session::{FetchSession, PartitionSummary, next_epoch};
 
 /// A session that was unused for this long may be evicted for any new one. A session younger than
 /// this is never evicted for a larger one (Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
@@ -120,11 +120,11 @@ impl IncrementalFetch {
     /// them the client must see, or an error if another request of the session has begun.
     pub fn finish_request(
         &self,
-        answers: impl Iterator<Item = (PartitionAnswer, Option<u32>)>,
+        responses: impl Iterator<Item = (PartitionSummary, Option<u32>)>,
     ) -> Result<Vec<bool>, KafkaErrorCode> {
         let mut session = self.session.borrow_mut();
         match session.epoch == self.epoch {
-            true => Ok(session.answer(answers)),
+            true => Ok(session.answer(responses)),
             false => Err(KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH),
         }
     }
@@ -251,14 +251,14 @@ impl SessionCache {
         principal: &str,
         api_version: i16,
         topics: &[FetchTopic],
-        answers: impl Iterator<Item = PartitionAnswer>,
+        responses: impl Iterator<Item = PartitionSummary>,
     ) -> i32 {
         let size = topics.iter().map(|topic| topic.partitions.len()).sum();
         if !topics.iter().all(may_exist) || !self.make_room(now, size) {
             return NO_SESSION;
         }
         let uses_topic_ids = api_version >= TOPIC_ID_VERSION_MIN;
-        let session = FetchSession::new(principal, topics, uses_topic_ids, answers);
+        let session = FetchSession::new(principal, topics, uses_topic_ids, responses);
         let id = self.free_id(random);
         self.insert(now, id, session);
         id

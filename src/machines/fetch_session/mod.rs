@@ -21,4 +21,4 @@ pub use cache::{
     EVICTION_AGE_MIN, FINAL_EPOCH, FetchContext, INITIAL_EPOCH, IncrementalFetch, PARTITIONS_MAX,
     SessionCache,
 };
-pub use session::{FetchSession, PartitionAnswer};
+pub use session::{FetchSession, PartitionSummary};

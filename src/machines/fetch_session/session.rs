@@ -38,7 +38,7 @@ struct CachedPartition {
 
 /// A summary of one partition's response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PartitionAnswer {
+pub struct PartitionSummary {
     pub has_records: bool,
     pub is_error: bool,
     /// The client's log diverges from the leader's, which the response must report.
@@ -76,7 +76,7 @@ impl FetchSession {
         owner: &str,
         topics: &[FetchTopic],
         uses_topic_ids: bool,
-        mut answers: impl Iterator<Item = PartitionAnswer>,
+        mut responses: impl Iterator<Item = PartitionSummary>,
     ) -> FetchSession {
         let mut session = FetchSession {
             owner: owner.to_owned(),
@@ -93,9 +93,9 @@ impl FetchSession {
             let name = SessionTopic::new(from_uuid(topic.topic_id), &topic.topic);
             for partition in &topic.partitions {
                 let cached = session.set(&name, partition);
-                if let Some(answer) = answers.next() {
-                    cached.high_watermark = answer.high_watermark;
-                    cached.log_start_offset = answer.log_start_offset;
+                if let Some(response) = responses.next() {
+                    cached.high_watermark = response.high_watermark;
+                    cached.log_start_offset = response.log_start_offset;
                 }
             }
         }
@@ -238,25 +238,27 @@ impl FetchSession {
     /// offsets that it does not know. As Kafka's `CachedPartition.maybeUpdateResponseData`.
     pub(super) fn answer(
         &mut self,
-        mut answers: impl Iterator<Item = (PartitionAnswer, Option<u32>)>,
+        mut responses: impl Iterator<Item = (PartitionSummary, Option<u32>)>,
     ) -> Vec<bool> {
         let mut selected = Vec::with_capacity(self.listed.len());
         self.listed.retain(|&index| {
-            let Some((answer, slot)) = answers.next() else {
+            let Some((response, slot)) = responses.next() else {
                 return true;
             };
             let cached = &mut self.partitions[index].1;
-            let is_news = cached.high_watermark != answer.high_watermark
-                || cached.log_start_offset != answer.log_start_offset;
-            selected.push(is_news || answer.has_records || answer.is_error || answer.is_diverging);
-            cached.log_start_offset = answer.log_start_offset;
+            let is_news = cached.high_watermark != response.high_watermark
+                || cached.log_start_offset != response.log_start_offset;
+            selected.push(
+                is_news || response.has_records || response.is_error || response.is_diverging,
+            );
+            cached.log_start_offset = response.log_start_offset;
             // When an error ends, the client must get an update.
-            cached.high_watermark = if answer.is_error {
+            cached.high_watermark = if response.is_error {
                 -1
             } else {
-                answer.high_watermark
+                response.high_watermark
             };
-            if answer.has_records {
+            if response.has_records {
                 self.next_rank += 1;
                 cached.rank = self.next_rank;
             }
@@ -295,7 +297,7 @@ impl SessionTopic {
 mod tests {
     use super::*;
 
-    const IDLE: PartitionAnswer = PartitionAnswer {
+    const IDLE: PartitionSummary = PartitionSummary {
         has_records: false,
         is_error: false,
         is_diverging: false,

@@ -40,8 +40,8 @@ fn request(id: i32, epoch: i32, topics: Vec<FetchTopic>) -> FetchRequest {
         .with_topics(topics)
 }
 
-fn told(high_watermark: i64) -> PartitionAnswer {
-    PartitionAnswer {
+fn told(high_watermark: i64) -> PartitionSummary {
+    PartitionSummary {
         has_records: false,
         is_error: false,
         is_diverging: false,
@@ -50,7 +50,7 @@ fn told(high_watermark: i64) -> PartitionAnswer {
     }
 }
 
-fn quiet(high_watermarks: &[i64]) -> impl Iterator<Item = PartitionAnswer> {
+fn quiet(high_watermarks: &[i64]) -> impl Iterator<Item = PartitionSummary> {
     let all: Vec<_> = high_watermarks.iter().map(|&offset| told(offset)).collect();
     all.into_iter()
 }
@@ -63,8 +63,8 @@ fn open(cache: &mut SessionCache, now: Monotonic, version: i16, partitions: &[(i
     assert!(matches!(context, FetchContext::Full));
     let high_watermarks = vec![0; partitions.len()];
     let random = now.0 / 1_000_000_000 * 10 + partitions.len() as u64;
-    let answers = quiet(&high_watermarks);
-    cache.open(now, random, OWNER, version, &full.topics, answers)
+    let responses = quiet(&high_watermarks);
+    cache.open(now, random, OWNER, version, &full.topics, responses)
 }
 
 fn incremental(
@@ -114,7 +114,7 @@ fn a_request_within_a_session_names_all_its_partitions() {
 }
 
 #[test]
-fn only_what_the_client_does_not_know_is_answered() {
+fn only_what_the_client_does_not_know_gets_a_response() {
     let mut cache = cache(1);
     let id = open(
         &mut cache,
@@ -124,33 +124,33 @@ fn only_what_the_client_does_not_know_is_answered() {
     );
     let mut next = request(id, 1, Vec::new());
     let fetch = incremental(&mut cache, BY_ID, &mut next);
-    let answers = [
-        PartitionAnswer {
+    let responses = [
+        PartitionSummary {
             has_records: true,
             ..told(0)
         },
         told(5),
-        PartitionAnswer {
+        PartitionSummary {
             log_start_offset: 1,
             ..told(0)
         },
-        PartitionAnswer {
+        PartitionSummary {
             is_error: true,
             log_start_offset: -1,
             ..told(-1)
         },
         told(0),
     ];
-    let selected = fetch.finish_all(answers.into_iter()).unwrap();
+    let selected = fetch.finish_all(responses.into_iter()).unwrap();
     assert_eq!(selected, [true, true, true, true, false]);
     // The one with records comes last now; the end of an error is reported.
     let mut next = request(id, 2, Vec::new());
     let fetch = incremental(&mut cache, BY_ID, &mut next);
     let order: Vec<i32> = partitions(&next).iter().map(|one| one.0).collect();
     assert_eq!(order, [1, 2, 3, 4, 0]);
-    let answers = [
+    let responses = [
         told(5),
-        PartitionAnswer {
+        PartitionSummary {
             log_start_offset: 1,
             ..told(0)
         },
@@ -158,16 +158,16 @@ fn only_what_the_client_does_not_know_is_answered() {
         told(0),
         told(0),
     ];
-    let selected = fetch.finish_all(answers.into_iter()).unwrap();
+    let selected = fetch.finish_all(responses.into_iter()).unwrap();
     assert_eq!(selected, [false, false, true, false, false]);
     // A diverging log is reported each time.
     for epoch in [3, 4] {
         let mut next = request(id, epoch, Vec::new());
         let fetch = incremental(&mut cache, BY_ID, &mut next);
-        let mut answers = vec![told(0); 5];
-        (answers[0].high_watermark, answers[1].log_start_offset) = (5, 1);
-        answers[0].is_diverging = true;
-        let selected = fetch.finish_all(answers.into_iter()).unwrap();
+        let mut responses = vec![told(0); 5];
+        (responses[0].high_watermark, responses[1].log_start_offset) = (5, 1);
+        responses[0].is_diverging = true;
+        let selected = fetch.finish_all(responses.into_iter()).unwrap();
         assert_eq!(selected, [true, false, false, false, false]);
     }
 }
@@ -312,8 +312,8 @@ fn partitions_of_all_sessions_are_limited() {
     let mut more = request(id, 1, vec![named(BY_ID, 2, &[(0, 0), (1, 0)])]);
     incremental(&mut cache, BY_ID, &mut more);
     let mut too_many = request(id, 2, vec![named(BY_ID, 3, &[(0, 0)])]);
-    let refused = cache.begin_all(at(1), BY_ID, &mut too_many).map(drop);
-    assert_eq!(refused, Err(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND));
+    let rejected = cache.begin_all(at(1), BY_ID, &mut too_many).map(drop);
+    assert_eq!(rejected, Err(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND));
     assert_eq!((cache.session_count(), cache.partition_count()), (0, 0));
 }
 
@@ -329,8 +329,8 @@ fn names_that_no_topic_can_have_are_not_kept() {
     let id = open(of_size(249));
     assert_ne!(id, 0);
     let mut longer = request(id, 1, vec![of_size(32_767)]);
-    let refused = cache.begin_all(at(1), BY_NAME, &mut longer).map(drop);
-    assert_eq!(refused, Err(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND));
+    let rejected = cache.begin_all(at(1), BY_NAME, &mut longer).map(drop);
+    assert_eq!(rejected, Err(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND));
     assert_eq!((cache.session_count(), cache.partition_count()), (0, 0));
 }
 
@@ -377,8 +377,8 @@ impl SessionCache {
 impl IncrementalFetch {
     fn finish_all(
         &self,
-        answers: impl Iterator<Item = PartitionAnswer>,
+        responses: impl Iterator<Item = PartitionSummary>,
     ) -> Result<Vec<bool>, KafkaErrorCode> {
-        self.finish_request(answers.map(|it| (it, None)))
+        self.finish_request(responses.map(|it| (it, None)))
     }
 }

@@ -82,7 +82,7 @@ pub struct FollowerProgress {
     /// It keeps up but is not in the ISR yet. Under constant load it could never reach a high
     /// watermark that did not wait for it.
     is_joining: bool,
-    told_high_watermark: Offset,
+    sent_high_watermark: Offset,
 }
 
 impl FollowerProgress {
@@ -99,7 +99,7 @@ impl FollowerProgress {
             advanced_at: now,
             backlog: None,
             is_joining: false,
-            told_high_watermark: -1,
+            sent_high_watermark: -1,
         }
     }
 
@@ -327,10 +327,10 @@ impl InSyncReplicas {
 
     /// Returns whether a follower has not been sent this high watermark yet, and records it as
     /// sent.
-    pub(super) fn tell(&mut self, node_id: NodeId, high_watermark: Offset) -> bool {
+    pub(super) fn mark_sent(&mut self, node_id: NodeId, high_watermark: Offset) -> bool {
         let follower = self.followers.iter_mut().find(|it| it.node_id == node_id);
         follower.is_some_and(|it| {
-            std::mem::replace(&mut it.told_high_watermark, high_watermark) < high_watermark
+            std::mem::replace(&mut it.sent_high_watermark, high_watermark) < high_watermark
         })
     }
 }

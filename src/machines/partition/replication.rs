@@ -140,8 +140,8 @@ impl Leader {
     }
 
     /// Returns whether the high watermark is new to a follower, which is then taken to know it.
-    pub fn tell_high_watermark(&mut self, node_id: NodeId) -> bool {
-        self.isr.tell(node_id, self.high_watermark)
+    pub fn notify_high_watermark(&mut self, node_id: NodeId) -> bool {
+        self.isr.mark_sent(node_id, self.high_watermark)
     }
 
     /// For simulations only: acknowledges without waiting for followers.

@@ -208,7 +208,7 @@ fn a_retry_waits_as_long_as_the_first_try_and_gets_its_offset() {
 }
 
 #[test]
-fn a_gap_in_the_sequence_or_an_old_epoch_is_refused_and_changes_nothing() {
+fn a_gap_in_the_sequence_or_an_old_epoch_is_rejected_and_changes_nothing() {
     let mut driven = Driven::new(AckClass::PowerSafe);
     let mut first = from_producer(0, 1);
     first.producer.as_mut().expect("a producer").producer_epoch = 3;
@@ -216,14 +216,14 @@ fn a_gap_in_the_sequence_or_an_old_epoch_is_refused_and_changes_nothing() {
     let before = driven.log.clone();
     let mut gap = from_producer(2, 1);
     gap.producer.as_mut().expect("a producer").producer_epoch = 3;
-    let refused = driven.produce(gap, Acks::None);
+    let rejected = driven.produce(gap, Acks::None);
     assert_eq!(
-        completed(&refused),
+        completed(&rejected),
         [(2, KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, -1)]
     );
-    let refused = driven.produce(from_producer(1, 1), Acks::All);
+    let rejected = driven.produce(from_producer(1, 1), Acks::All);
     assert_eq!(
-        completed(&refused),
+        completed(&rejected),
         [(3, KafkaErrorCode::INVALID_PRODUCER_EPOCH, -1)]
     );
     assert_eq!(driven.log, before);
@@ -251,7 +251,7 @@ fn log_append_time_comes_back_also_for_a_retry() {
 }
 
 #[test]
-fn too_few_in_sync_replicas_refuse_acks_all_only_and_hold_the_high_watermark() {
+fn too_few_in_sync_replicas_reject_acks_all_only_and_hold_the_high_watermark() {
     let mut driven = Driven::idle(AckClass::KillSafe);
     driven.step(Event::PolicyChanged(LeaderPolicy {
         min_insync_replicas: Some(2),
@@ -262,9 +262,9 @@ fn too_few_in_sync_replicas_refuse_acks_all_only_and_hold_the_high_watermark() {
         replicas: vec![7, 8],
         isr: vec![7],
     });
-    let refused = driven.produce(batch(1), Acks::All);
+    let rejected = driven.produce(batch(1), Acks::All);
     assert_eq!(
-        completed(&refused),
+        completed(&rejected),
         [(1, KafkaErrorCode::NOT_ENOUGH_REPLICAS, -1)]
     );
     assert_eq!(driven.log.log_end_offset, 0);
@@ -349,8 +349,8 @@ fn whoever_waits_is_told_when_the_leader_stops() {
         let told = driven.completed(event.clone());
         assert_eq!(told, [(2, error, -1), (1, error, -1)], "{event:?}");
         assert_eq!(driven.completed(event), []);
-        let refused = driven.produce(batch(1), Acks::All);
-        assert_eq!(completed(&refused), [(3, error, -1)]);
+        let rejected = driven.produce(batch(1), Acks::All);
+        assert_eq!(completed(&rejected), [(3, error, -1)]);
         assert_eq!(driven.log.log_end_offset, 2);
         assert_eq!(driven.leader.check_leadership(-1), Err(error));
     }
@@ -366,14 +366,14 @@ fn a_full_log_takes_nothing_and_is_read_up_to_what_was_acknowledged() {
     assert_eq!(driven.completed(Event::LogFull), [(2, error, -1)]);
     // Writes that complete alongside the failed one are not exposed.
     assert_eq!(driven.step(written(2, 2)), []);
-    let refused = driven.produce(batch(1), Acks::Leader);
-    assert_eq!(completed(&refused), [(3, error, -1)]);
+    let rejected = driven.produce(batch(1), Acks::Leader);
+    assert_eq!(completed(&rejected), [(3, error, -1)]);
     assert_eq!(driven.leader.check_leadership(-1), Ok(()));
     assert_eq!(driven.leader.read_bound(Isolation::ReadUncommitted), 1);
     // It never takes records again, and a failure of another kind ends reading, too.
     driven.step(leads(9));
-    let refused = driven.produce(batch(1), Acks::Leader);
-    assert_eq!(completed(&refused), [(4, error, -1)]);
+    let rejected = driven.produce(batch(1), Acks::Leader);
+    assert_eq!(completed(&rejected), [(4, error, -1)]);
     driven.step(Event::LogFailed);
     assert_eq!(driven.leader.check_leadership(-1), Err(error));
     driven.step(Event::LogFull);
@@ -410,7 +410,7 @@ fn a_leader_that_resigned_may_lead_again_at_a_higher_epoch() {
 }
 
 #[test]
-fn a_request_of_another_epoch_is_refused() {
+fn a_request_of_another_epoch_is_rejected() {
     let mut driven = Driven::new(AckClass::KillSafe);
     driven.step(leads(5));
     let leader = &driven.leader;

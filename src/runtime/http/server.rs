@@ -85,7 +85,7 @@ async fn answer(
             let is_head = request.method == Method::Head;
             (is_head, handler(request, query(&head), peer).await)
         }
-        Err(status) => (false, Response::refused(status, refusal(status))),
+        Err(status) => (false, Response::refused(status, rejection(status))),
     };
     let [head, body] = response.encode();
     let body = if is_head { Bytes::new() } else { body };
@@ -98,7 +98,7 @@ pub fn respond_at_once(head: &[u8], page: fn(&Request) -> Response) -> Option<Ve
     let too_large = (head.len() >= HEAD_SIZE_MAX).then_some(Err(Status::HeadTooLarge));
     let (is_head, response) = match parse(head).transpose().or(too_large)? {
         Ok(request) => (request.method == Method::Head, page(&request)),
-        Err(status) => (false, Response::refused(status, refusal(status))),
+        Err(status) => (false, Response::refused(status, rejection(status))),
     };
     let [head, body] = response.encode();
     Some([head, if is_head { Bytes::new() } else { body }].concat())
@@ -125,7 +125,7 @@ async fn read_request(
     }
 }
 
-fn refusal(status: Status) -> &'static str {
+fn rejection(status: Status) -> &'static str {
     match status {
         Status::MethodNotAllowed => "only GET and HEAD are supported",
         Status::HeadTooLarge => "the request headers are too large",

@@ -33,7 +33,7 @@ fn heads() {
 }
 
 #[test]
-fn an_answer_says_how_long_it_is_and_that_it_is_the_last() {
+fn a_response_says_how_long_it_is_and_that_it_is_the_last() {
     let [head, body] = Response::ok("text/plain", "four").encode();
     assert_eq!(
         head,

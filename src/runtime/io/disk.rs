@@ -270,7 +270,7 @@ impl Disk {
                 }
             };
             if is_new {
-                disk.note_change();
+                disk.record_change();
             }
             Ok(File {
                 disk,
@@ -713,7 +713,7 @@ impl Disk {
         let disk = self.clone();
         self.reactor.spawn(async move {
             let outcome = operation.await;
-            disk.note_change();
+            disk.record_change();
             outcome
         })
     }
@@ -727,7 +727,7 @@ impl Disk {
         })
     }
 
-    fn note_change(&self) {
+    fn record_change(&self) {
         self.last_changed_at.set(self.reactor.now());
     }
 

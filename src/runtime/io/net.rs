@@ -244,10 +244,10 @@ pub(in crate::io) enum WriterSide {
 }
 
 impl WriterSide {
-    pub(in crate::io) async fn send(&mut self, pieces: &[Bytes]) -> Result<()> {
+    pub(in crate::io) async fn send(&mut self, chunks: &[Bytes]) -> Result<()> {
         match self {
-            WriterSide::Uring(writer) => writer.send(pieces).await,
-            WriterSide::Sim(writer) => writer.send(pieces).await,
+            WriterSide::Uring(writer) => writer.send(chunks).await,
+            WriterSide::Sim(writer) => writer.send(chunks).await,
         }
     }
 
@@ -278,11 +278,11 @@ impl Drop for Writer {
 impl Writer {
     /// Sends all buffers in order, in few large vectored writes. Waits for buffer space without a
     /// time limit. After an error, nothing more can be sent.
-    pub async fn send(&mut self, pieces: &[Bytes]) -> Result<()> {
+    pub async fn send(&mut self, chunks: &[Bytes]) -> Result<()> {
         match (&self.tls, &mut self.side) {
-            (Some(tls), socket) => tls.send(socket, pieces).await,
-            (None, WriterSide::Uring(writer)) => writer.send(pieces).await,
-            (None, WriterSide::Sim(writer)) => writer.send(pieces).await,
+            (Some(tls), socket) => tls.send(socket, chunks).await,
+            (None, WriterSide::Uring(writer)) => writer.send(chunks).await,
+            (None, WriterSide::Sim(writer)) => writer.send(chunks).await,
         }
     }
 

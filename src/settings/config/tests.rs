@@ -197,7 +197,7 @@ fn every_key_that_is_honoured_reaches_a_field() {
 // ---- values ----
 
 #[test]
-fn refusals_are_worded_as_kafka_words_them() {
+fn rejections_are_worded_as_kafka_words_them() {
     // Messages of LogConfig.validate in Kafka 4.1.1; `None` is accepted.
     let cases = [
         ("segment.bytes", "x", Some("Not a number of type INT")),
@@ -559,7 +559,7 @@ fn defaults_are_those_of_the_documents() {
 }
 
 #[test]
-fn listeners_that_cannot_work_are_refused() {
+fn listeners_that_cannot_work_are_rejected() {
     let map = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,B:PLAINTEXT";
     let bad: &[(&[&str], &str)] = &[
         (&["listeners=garbage"], "is not of the form"),

@@ -15,7 +15,7 @@ use ringlog_runtime::io::WRITE_UNIT;
 use ringlog_runtime::io::sim::{MachineId, Random, Simulation};
 use ringlog_storage::log::end_of_nonzero;
 
-use super::checker::{Damage, Lifecycle};
+use super::checker::{Corruption, Lifecycle};
 use super::ledger::Ledger;
 use super::swarm::Fault;
 use super::tally::State;
@@ -147,13 +147,13 @@ impl Found {
         let after = sim.file_contents(machine, &self.file).unwrap_or_default();
         let silent_from = self.silent_from(&after);
         let is_newest = self.next_segment.is_none();
-        let damage = Damage {
+        let damage = Corruption {
             unreadable: first.offsets.start..self.next_segment.unwrap_or(Offset::MAX),
             silent_from,
             is_newest,
         };
         logging::debug!(?fault, file = %self.file.display(), ?hit, ?damage, "damaged");
-        ledger.damaged(&self.log, (self.topic_id, self.partition), damage);
+        ledger.corrupted(&self.log, (self.topic_id, self.partition), damage);
         ledger.reached(match (fault, is_newest) {
             (Fault::BitRot, false) => State::RotInSealed,
             (Fault::BitRot, true) => State::RotInRecent,

@@ -13,10 +13,10 @@ use ringlog_base::types::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId}
 use ringlog_clients::client::{ClientError, FetchedPartition};
 use ringlog_runtime::io::Notify;
 use ringlog_runtime::io::sim::Random;
-use ringlog_storage::log::{DamageReport, Landmarks};
+use ringlog_storage::log::{CorruptionReport, CoveragePoints};
 
 use super::checker::{
-    Damage, GroupHistory, Guarantee, Invariant, KnownBounds, NameState, Record, RecordRegistry,
+    Corruption, GroupHistory, Guarantee, Invariant, KnownBounds, NameState, Record, RecordRegistry,
     Seen, Topics, Violation,
 };
 use super::imitation::Imitation;
@@ -46,7 +46,7 @@ pub(super) struct Ledger {
     /// The number of running clients, by kind.
     clients: RefCell<BTreeMap<&'static str, usize>>,
     /// Brokers started so far.
-    pub(super) life: Cell<u64>,
+    pub(super) incarnation: Cell<u64>,
     /// Since when, on the clients' clock, no broker has served or the last one has been stopping.
     pub(super) away_since: Cell<Option<Monotonic>>,
     /// Notified when a broker begins to serve.
@@ -59,15 +59,15 @@ pub(super) struct Ledger {
     /// fire.
     pub(super) pace: Cell<u32>,
     /// A configuration change may reject a batch that was valid when it was built.
-    pub(super) may_refuse: Cell<bool>,
+    pub(super) may_reject: Cell<bool>,
     /// An abandoned configuration change may still be applied.
     pub(super) has_stray_settings: Cell<bool>,
     /// A disk has failed since the last power cut, so its reads may return anything.
     pub(super) is_disk_suspect: Cell<bool>,
     /// The coverage points of all brokers.
-    pub(super) landmarks: Landmarks,
+    pub(super) coverage: CoveragePoints,
     /// The directories of the logs that were corrupted.
-    damaged_logs: RefCell<BTreeMap<PathBuf, (TopicId, PartitionIndex)>>,
+    corrupt_logs: RefCell<BTreeMap<PathBuf, (TopicId, PartitionIndex)>>,
 }
 
 impl Ledger {
@@ -86,17 +86,17 @@ impl Ledger {
             steps: Cell::new(0),
             is_over: Cell::new(false),
             clients: RefCell::default(),
-            life: Cell::new(0),
+            incarnation: Cell::new(0),
             away_since: Cell::new(Some(Monotonic::default())),
             served: Notify::new(),
             power_cut_count: Cell::new(0),
             loss_count: Cell::new(0),
             pace: Cell::new(1),
-            may_refuse: Cell::new(false),
+            may_reject: Cell::new(false),
             has_stray_settings: Cell::new(false),
             is_disk_suspect: Cell::new(false),
-            landmarks: Landmarks::counting(),
-            damaged_logs: RefCell::default(),
+            coverage: CoveragePoints::counting(),
+            corrupt_logs: RefCell::default(),
         })
     }
 
@@ -344,7 +344,7 @@ impl Ledger {
             })
         };
         if let Err(error) = read {
-            self.got_damage(&error);
+            self.got_corruption(&error);
         } else if expected != fetched.next_offset && !self.is_violated() {
             let fault = format!(
                 "the records end at {expected}, but the batches end at {}",
@@ -357,17 +357,17 @@ impl Ledger {
     }
 
     /// Reports a corrupt batch that reached a reader, although brokers verify what they read.
-    pub(super) fn got_damage(&self, error: &ClientError) {
+    pub(super) fn got_corruption(&self, error: &ClientError) {
         if !self.is_disk_suspect.get() {
             self.violated(Invariant::Sent.broken(error.to_string()));
         }
     }
 
     /// Returns whether a partition of one of these topics was corrupted.
-    pub(super) fn may_be_damaged(&self, topic_ids: impl IntoIterator<Item = TopicId>) -> bool {
+    pub(super) fn may_be_corrupt(&self, topic_ids: impl IntoIterator<Item = TopicId>) -> bool {
         let topics = self.topics.borrow();
         let mut known = topic_ids.into_iter().filter_map(|id| topics.get(id));
-        known.any(|topic| topic.partitions.iter().any(|p| p.is_damaged()))
+        known.any(|topic| topic.partitions.iter().any(|p| p.is_corrupt()))
     }
 
     /// Records that the broker has stopped serving, or is about to.
@@ -394,15 +394,15 @@ impl Ledger {
     pub(super) fn opened(&self, is_all_open: bool) {
         self.away_since.set(None);
         self.served.notify_all();
-        let told = self.note_reports();
-        let damaged = self.damaged_logs.borrow();
+        let reported = self.record_reports();
+        let corrupted = self.corrupt_logs.borrow();
         let mut topics = self.topics.borrow_mut();
-        for (log, (topic_id, partition)) in &*damaged {
+        for (log, (topic_id, partition)) in &*corrupted {
             let Ok(checker) = topics.partition_mut(*topic_id, *partition) else {
                 continue;
             };
-            checker.set_offline(told.offline.contains(log));
-            if checker.judge_damage(told.cuts.get(log).copied()) {
+            checker.set_offline(reported.offline.contains(log));
+            if checker.judge_corruption(reported.truncations.get(log).copied()) {
                 self.loss_count.set(self.loss_count.get() + 1);
             }
         }
@@ -413,46 +413,47 @@ impl Ledger {
     }
 
     /// Returns whether any log was corrupted.
-    pub(super) fn has_damage(&self) -> bool {
-        !self.damaged_logs.borrow().is_empty()
+    pub(super) fn has_corruption(&self) -> bool {
+        !self.corrupt_logs.borrow().is_empty()
     }
 
     /// Records the corruption of a file of the log in this directory.
-    pub(super) fn damaged(
+    pub(super) fn corrupted(
         &self,
         log: &Path,
         (topic_id, partition): (TopicId, PartitionIndex),
-        damage: Damage,
+        corruption: Corruption,
     ) {
         let mut topics = self.topics.borrow_mut();
         if let Ok(checker) = topics.partition_mut(topic_id, partition) {
-            checker.damaged(damage);
-            let mut logs = self.damaged_logs.borrow_mut();
+            checker.corrupted(corruption);
+            let mut logs = self.corrupt_logs.borrow_mut();
             logs.insert(log.to_owned(), (topic_id, partition));
         }
     }
 
     /// Processes the brokers' corruption reports.
-    pub(super) fn note_reports(&self) -> Told {
-        let mut told = Told::default();
-        for report in self.landmarks.take_reports() {
+    pub(super) fn record_reports(&self) -> Reported {
+        let mut reported = Reported::default();
+        for report in self.coverage.take_reports() {
             logging::debug!(?report, "corruption reported");
             let (log, state) = match &report {
-                DamageReport::Cut { log, end } => {
-                    let least: &mut Offset = told.cuts.entry(log.clone()).or_insert(*end);
+                CorruptionReport::Cut { log, end } => {
+                    let least: &mut Offset =
+                        reported.truncations.entry(log.clone()).or_insert(*end);
                     *least = (*least).min(*end);
                     (Some(log.as_path()), State::DamageCut)
                 }
-                DamageReport::Offline { file, .. } => {
-                    told.offline.extend(file.parent().map(Path::to_owned));
+                CorruptionReport::Offline { file, .. } => {
+                    reported.offline.extend(file.parent().map(Path::to_owned));
                     (file.parent(), State::DamageOffline)
                 }
-                DamageReport::Unreadable { file, .. } => (file.parent(), State::DamageRefused),
-                DamageReport::Missing { log, .. } => (Some(log.as_path()), State::DamageCut),
+                CorruptionReport::Unreadable { file, .. } => (file.parent(), State::DamageRefused),
+                CorruptionReport::Missing { log, .. } => (Some(log.as_path()), State::DamageCut),
             };
-            let damaged = self.damaged_logs.borrow();
-            let Some((topic_id, partition)) = log.and_then(|log| damaged.get(log)) else {
-                if let DamageReport::Missing { log, from, to } = &report {
+            let corrupted = self.corrupt_logs.borrow();
+            let Some((topic_id, partition)) = log.and_then(|log| corrupted.get(log)) else {
+                if let CorruptionReport::Missing { log, from, to } = &report {
                     let text = format!("{}: offsets {from}..{to} are missing", log.display());
                     self.violated(Invariant::Kept.broken(text));
                 }
@@ -461,17 +462,17 @@ impl Ledger {
             self.reached(state);
             let mut topics = self.topics.borrow_mut();
             if let Ok(checker) = topics.partition_mut(*topic_id, *partition) {
-                checker.damage_reported();
+                checker.corruption_reported();
             }
         }
-        told
+        reported
     }
 }
 
 /// The corruption that brokers have reported since the last call, by the logs' directories.
 #[derive(Default)]
-pub(super) struct Told {
+pub(super) struct Reported {
     /// The end offset of each truncated log.
-    cuts: BTreeMap<PathBuf, Offset>,
+    truncations: BTreeMap<PathBuf, Offset>,
     offline: BTreeSet<PathBuf>,
 }

@@ -1,7 +1,7 @@
 //! Runs the successive broker incarnations of a seed, and injects their faults.
 
 #[cfg(test)]
-mod broken_promises;
+mod broken_guarantees;
 #[cfg(test)]
 pub(super) mod script;
 #[cfg(test)]
@@ -16,13 +16,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ringlog_broker::server::{BrokerPlan, run_shard};
-use ringlog_broker::shard::{Broken, BrokenPromise, ShardError};
+use ringlog_broker::shard::{Broken, BrokenGuarantee, ShardError};
 use ringlog_runtime::io::StopSignal;
 use ringlog_runtime::io::sim::{
     FaultCounts, FaultPlan, MachineId, ProcessId, Random, STUCK_DISK_DURATION_MAX, SimOptions,
     Simulation,
 };
-use ringlog_storage::log::Landmark;
+use ringlog_storage::log::CoveragePoint;
 
 use super::checker::Invariant;
 use super::clients::{Cast, inspect, run_clients};
@@ -51,10 +51,10 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 const CLIENTS_SETTLE: Duration = Duration::from_millis(5);
 
 /// The most broker incarnations of a seed, however little progress its clients make.
-const LIFE_COUNT_MAX: u64 = 1_000;
+const INCARNATIONS_MAX: u64 = 1_000;
 
 /// The most client operations in one incarnation, so that a seed has several.
-const STEPS_PER_LIFE_MAX: u64 = 80;
+const INCARNATION_STEPS_MAX: u64 = 80;
 
 /// The most time slices of an incarnation, and the length of each.
 const SLICE_COUNT_MAX: u64 = 12;
@@ -93,13 +93,13 @@ pub(super) enum Workload {
 }
 
 /// One broker incarnation.
-struct Life {
+struct Incarnation {
     process: ProcessId,
     stop: StopSignal,
     /// Clients can connect.
     is_serving: Arc<AtomicBool>,
     /// The checker knows that the broker serves.
-    is_told: Cell<bool>,
+    is_notified: Cell<bool>,
     /// How each shard ended.
     ends: Rc<RefCell<Vec<Result<(), ShardError>>>>,
     /// The fault counts when the incarnation began.
@@ -124,7 +124,7 @@ pub(super) struct Driver {
     /// Draws the faults of a second log directory.
     directories: Random,
     /// Draws the corruption of segments.
-    damages: Random,
+    corruptions: Random,
     /// Draws the corruption of other files.
     small_files: Random,
     /// Draws the failures of operations on file names.
@@ -173,7 +173,8 @@ fn draw_scenario(
         // Each of those flags must be caught by the checks of ordinary topics.
         cleaner.clear();
     }
-    if options.broken.rule.is_some() || options.broken.promise == Some(BrokenPromise::HidesCuts) {
+    if options.broken.rule.is_some() || options.broken.guarantee == Some(BrokenGuarantee::HidesCuts)
+    {
         // These flags concern segments, whose faults a journal would mostly repair.
         cleaner.push("shard.journal.bytes=0".to_owned());
     }
@@ -253,7 +254,7 @@ impl Driver {
             transactions: world,
             chaos: sim.random("chaos"),
             directories,
-            damages: sim.random("damages"),
+            corruptions: sim.random("damages"),
             small_files: sim.random("small files"),
             names: sim.random("names"),
             swarm: Swarm::draw(&mut sim.random("swarm"), options.without),
@@ -274,7 +275,7 @@ impl Driver {
     /// Runs incarnations until the clients have done `steps` operations, and then the final checks.
     pub(super) fn run(&mut self, steps: u64) {
         self.start_store_outages();
-        for _ in 0..LIFE_COUNT_MAX {
+        for _ in 0..INCARNATIONS_MAX {
             if self.ledger.steps() >= steps || self.ledger.is_violated() {
                 break;
             }
@@ -288,7 +289,7 @@ impl Driver {
         }
         for _ in 0..2 {
             if !self.ledger.is_violated() {
-                self.last_life();
+                self.last_incarnation();
             }
         }
     }
@@ -310,7 +311,7 @@ impl Driver {
         }
         let mut tally = self.ledger.tally();
         tally.add_faults(&self.sim.fault_counts());
-        tally.add_landmarks(&self.ledger.landmarks);
+        tally.add_coverage(&self.ledger.coverage);
         tally
     }
 
@@ -322,7 +323,7 @@ impl Driver {
             trace_hash: self.sim.trace_hash(),
             trace: self.sim.trace_text(),
             steps: self.ledger.steps(),
-            lives: self.ledger.life.get(),
+            lives: self.ledger.incarnation.get(),
             world_steps: self.sim.step_count(),
             virtual_nanos: self.sim.now().0,
         }
@@ -333,7 +334,7 @@ impl Driver {
         if self.names.below(NAME_ERRORS_EVERY) == 0 && self.swarm.has(Fault::NameError) {
             plan.name_error = 0.01;
         }
-        self.spoil_second_directory(&mut plan);
+        self.fail_second_directory(&mut plan);
         self.sim.set_faults(plan);
         if self.chaos.coin() && self.swarm.has(Fault::SlowDisk) {
             self.slow_disk();
@@ -346,7 +347,7 @@ impl Driver {
         let is_calm = self.chaos.below(5) < calm_lives;
         let pace = if is_calm { CALM_PACE } else { 1 };
         self.ledger.pace.set(self.ledger.scenario.pace(pace));
-        let life = self.start();
+        let incarnation = self.start();
         let ending = match self.chaos.below(6) {
             1..=3 if self.swarm.has(Fault::Kill) => Ending::Kill,
             4.. if self.swarm.has(Fault::PowerCut) => Ending::PowerCut,
@@ -354,29 +355,34 @@ impl Driver {
         };
         if self.chaos.below(5) == 0 {
             let count = self.chaos.below(EARLY_STEPS_MAX);
-            self.go_on(&life, count, Duration::from_secs(1), |_| false);
+            self.go_on(&incarnation, count, Duration::from_secs(1), |_| false);
         } else {
-            self.go_on(&life, STEP_COUNT_MAX, WAIT_MAX, Life::is_serving);
+            self.go_on(
+                &incarnation,
+                STEP_COUNT_MAX,
+                WAIT_MAX,
+                Incarnation::is_serving,
+            );
             let slices = self.chaos.below(SLICE_COUNT_MAX);
-            let most = STEPS_PER_LIFE_MAX * self.ledger.pace.get().min(2) as u64;
+            let most = INCARNATION_STEPS_MAX * self.ledger.pace.get().min(2) as u64;
             let until = steps.min(self.ledger.steps() + most * length);
             for _ in 0..slices {
                 let slice = Duration::from_micros(self.chaos.below(SLICE_MS_MAX * 1_000));
                 let slice = slice * self.ledger.pace.get();
-                self.go_on(&life, STEP_COUNT_MAX, slice, |_| false);
-                if !self.sim.is_running(life.process) || self.ledger.steps() >= until {
+                self.go_on(&incarnation, STEP_COUNT_MAX, slice, |_| false);
+                if !self.sim.is_running(incarnation.process) || self.ledger.steps() >= until {
                     break;
                 }
-                self.disturb(&life);
+                self.disturb(&incarnation);
             }
         }
-        if ending != Ending::Stop && life.is_serving() {
+        if ending != Ending::Stop && incarnation.is_serving() {
             compaction::crash_point((&self.sim, BROKER), &self.ledger, |count| {
-                self.go_on(&life, count, Duration::from_secs(1), |_| false);
-                self.sim.is_running(life.process)
+                self.go_on(&incarnation, count, Duration::from_secs(1), |_| false);
+                self.sim.is_running(incarnation.process)
             });
         }
-        self.end(&life, ending);
+        self.end(&incarnation, ending);
         self.damage();
         if self.swarm.has(Fault::SmallFileRot) && self.small_files.coin() {
             let random = &mut self.small_files;
@@ -386,15 +392,15 @@ impl Driver {
 
     /// Corrupts data on the disk, if the seed has such faults.
     fn damage(&mut self) {
-        if let Some(fault) = self.swarm.damage(&mut self.damages) {
-            let random = &mut self.damages;
+        if let Some(fault) = self.swarm.damage(&mut self.corruptions) {
+            let random = &mut self.corruptions;
             damage::strike((&self.sim, BROKER), &self.ledger, random, fault);
         }
     }
 
     /// In half of the incarnations, confines errors to the second of two log directories and makes
     /// them frequent.
-    fn spoil_second_directory(&mut self, plan: &mut FaultPlan) {
+    fn fail_second_directory(&mut self, plan: &mut FaultPlan) {
         let second = self.ledger.scenario.second_directory();
         let Some(second) = second.filter(|_| self.directories.coin()) else {
             return;
@@ -410,18 +416,18 @@ impl Driver {
     }
 
     /// Runs an incarnation without faults, in which all clients finish and everything is inspected.
-    fn last_life(&mut self) {
+    fn last_incarnation(&mut self) {
         self.ledger.pace.set(1);
         // Clients must finish even while the store is down.
         let has_outage = !self.ledger.is_over.get() && self.may_begin_store_outage();
-        let life = self.start();
+        let incarnation = self.start();
         self.ledger.is_over.set(true);
         let ledger = Rc::clone(&self.ledger);
-        self.go_on(&life, STEP_COUNT_MAX, WAIT_MAX, |_| {
+        self.go_on(&incarnation, STEP_COUNT_MAX, WAIT_MAX, |_| {
             ledger.clients().is_empty()
         });
-        if !self.sim.is_running(life.process) {
-            self.ended_by_itself(&life);
+        if !self.sim.is_running(incarnation.process) {
+            self.ended_by_itself(&incarnation);
             // Even an exit with a valid cause is a violation, because nothing was inspected.
             return ledger
                 .violated(Invariant::Process.broken("the broker exited after faults stopped"));
@@ -432,7 +438,7 @@ impl Driver {
                 "these clients did not finish after faults stopped: {clients:?}"
             )));
         }
-        self.heal_store(&life, has_outage);
+        self.heal_store(&incarnation, has_outage);
         let is_inspected = Rc::new(Cell::new(false));
         let (told, cast) = (Rc::clone(&is_inspected), Rc::clone(&self.ledger));
         let world = self.transactions.clone();
@@ -447,26 +453,30 @@ impl Driver {
                 told.set(true);
             }
         });
-        self.go_on(&life, STEP_COUNT_MAX, WAIT_MAX, |_| is_inspected.get());
+        self.go_on(&incarnation, STEP_COUNT_MAX, WAIT_MAX, |_| {
+            is_inspected.get()
+        });
         if !is_inspected.get() {
             ledger.violated(
                 Invariant::Liveness.broken("some records could not be read after faults stopped"),
             );
         }
-        self.await_tiering(&life);
-        self.end(&life, Ending::Stop);
+        self.await_tiering(&incarnation);
+        self.end(&incarnation, Ending::Stop);
     }
 
-    fn start(&mut self) -> Life {
+    fn start(&mut self) -> Incarnation {
         let most = self.ledger.scenario.shard_count_max;
         let shard_count = self.chaos.between(1, most) + self.shard_moves.extra_shard_count();
         if self.shard_count != 0 && self.shard_count != shard_count {
             self.ledger.reached(State::ShardsChanged);
         }
         self.shard_count = shard_count;
-        self.ledger.life.set(self.ledger.life.get() + 1);
+        self.ledger
+            .incarnation
+            .set(self.ledger.incarnation.get() + 1);
         self.ledger.groups.borrow_mut().broker_starts();
-        if self.ledger.has_damage() {
+        if self.ledger.has_corruption() {
             // Afterwards, no client reports records that this recovery may truncate.
             self.settle_clients();
         }
@@ -478,7 +488,7 @@ impl Driver {
         };
         let config = self.ledger.scenario.config.clone();
         let plan = BrokerPlan::new(config, shard_count as usize, stop.clone(), Arc::new(report));
-        let plan = plan.instrumented(self.broken, self.ledger.landmarks.clone());
+        let plan = plan.instrumented(self.broken, self.ledger.coverage.clone());
         let mut plan = plan.with_random_moves(self.shard_moves.0.clone());
         if let Some(store) = self.store() {
             plan = plan.with_store(store.connect(self.ledger.scenario.config.node_id));
@@ -494,48 +504,55 @@ impl Driver {
                 ended.borrow_mut().push(end);
             }
         });
-        Life {
+        Incarnation {
             process,
             stop,
             is_serving,
-            is_told: Cell::new(false),
+            is_notified: Cell::new(false),
             ends,
             faults,
-            offline_count: self.ledger.landmarks.count(Landmark::PartitionOffline),
+            offline_count: self.ledger.coverage.count(CoveragePoint::PartitionOffline),
         }
     }
 
     /// Runs the simulation until `condition` holds, the broker exits, a violation occurs, or the
     /// limit of steps or time is reached.
-    fn go_on(&self, life: &Life, count: u64, time: Duration, condition: impl Fn(&Life) -> bool) {
+    fn go_on(
+        &self,
+        incarnation: &Incarnation,
+        count: u64,
+        time: Duration,
+        condition: impl Fn(&Incarnation) -> bool,
+    ) {
         let until = self.sim.now() + time;
         for _ in 0..count {
-            let is_done = condition(life)
-                || !self.sim.is_running(life.process)
+            let is_done = condition(incarnation)
+                || !self.sim.is_running(incarnation.process)
                 || self.ledger.is_violated()
                 || self.sim.now() >= until;
             if is_done || !self.sim.step() {
                 return;
             }
-            if life.is_serving() && !life.is_told.replace(true) {
-                self.serves(life);
+            if incarnation.is_serving() && !incarnation.is_notified.replace(true) {
+                self.serves(incarnation);
             }
         }
     }
 
     /// Records that a broker has begun to serve, which is brief if it was stopped meanwhile.
-    fn serves(&self, life: &Life) {
-        let offline_count = self.ledger.landmarks.count(Landmark::PartitionOffline);
-        self.ledger.opened(offline_count == life.offline_count);
-        if life.stop.is_set() {
+    fn serves(&self, incarnation: &Incarnation) {
+        let offline_count = self.ledger.coverage.count(CoveragePoint::PartitionOffline);
+        self.ledger
+            .opened(offline_count == incarnation.offline_count);
+        if incarnation.stop.is_set() {
             self.ledger.broker_leaves(self.sim.now());
         }
         logging::debug!("{} ns: serving", self.sim.now().0);
     }
 
     /// Injects or heals a fault between two slices of an incarnation.
-    fn disturb(&mut self, life: &Life) {
-        self.note_disk(life);
+    fn disturb(&mut self, incarnation: &Incarnation) {
+        self.record_disk(incarnation);
         if self.is_network_cut && self.chaos.coin() {
             self.heal();
         }
@@ -556,11 +573,11 @@ impl Driver {
             _ => return,
         };
         if self.swarm.has(fault) {
-            self.befall(life, fault);
+            self.befall(incarnation, fault);
         }
     }
 
-    fn befall(&mut self, life: &Life, fault: Fault) {
+    fn befall(&mut self, incarnation: &Incarnation, fault: Fault) {
         match fault {
             Fault::ConnectionReset => self.sim.reset_connections(self.clients),
             Fault::NetworkCut => {
@@ -574,10 +591,10 @@ impl Driver {
             }
             Fault::Pause => {
                 self.ledger.reached(State::BrokerPaused);
-                self.sim.pause(life.process);
+                self.sim.pause(incarnation.process);
                 let pause = Duration::from_millis(self.chaos.below(400));
-                self.go_on(life, STEP_COUNT_MAX, pause, |_| false);
-                self.sim.resume(life.process);
+                self.go_on(incarnation, STEP_COUNT_MAX, pause, |_| false);
+                self.sim.resume(incarnation.process);
             }
             Fault::SlowDisk => self.slow_disk(),
             Fault::ClockJump => {
@@ -615,29 +632,29 @@ impl Driver {
         self.sim.heal(BROKER, self.client_machine);
     }
 
-    fn end(&mut self, life: &Life, ending: Ending) {
+    fn end(&mut self, incarnation: &Incarnation, ending: Ending) {
         logging::debug!("{} ns: {ending:?}", self.sim.now().0);
         self.heal();
         self.sim.set_disk_slowness(BROKER, 1);
-        let was_serving = life.is_serving();
+        let was_serving = incarnation.is_serving();
         // Clients can do nothing while shutdown waits for a hung disk.
         self.ledger.broker_leaves(self.sim.now());
         match ending {
-            _ if !self.sim.is_running(life.process) => self.ended_by_itself(life),
-            Ending::Stop => self.stop(life),
+            _ if !self.sim.is_running(incarnation.process) => self.ended_by_itself(incarnation),
+            Ending::Stop => self.stop(incarnation),
             Ending::Kill | Ending::PowerCut => {
                 if !was_serving && self.was_interrupted {
                     self.ledger.reached(State::RecoveryInsideRecovery);
                 }
                 self.was_interrupted = true;
                 if ending == Ending::Kill {
-                    self.sim.kill(life.process);
+                    self.sim.kill(incarnation.process);
                 }
             }
         }
         self.free_disk();
-        self.note_disk(life);
-        let flush_errors = self.sim.fault_counts().flush_errors - life.faults.flush_errors
+        self.record_disk(incarnation);
+        let flush_errors = self.sim.fault_counts().flush_errors - incarnation.faults.flush_errors
             + self.sim.take_failed_durable_writes();
         // Data that a failed flush has dropped stays readable but never becomes durable. Only a
         // reboot shows what the disk has.
@@ -659,23 +676,27 @@ impl Driver {
         self.sim.run_for(CLIENTS_SETTLE);
     }
 
-    fn stop(&mut self, life: &Life) {
-        life.stop.set();
-        self.go_on(life, STEP_COUNT_MAX, WAIT_MAX, |_| false);
-        if self.sim.is_running(life.process) {
+    fn stop(&mut self, incarnation: &Incarnation) {
+        incarnation.stop.set();
+        self.go_on(incarnation, STEP_COUNT_MAX, WAIT_MAX, |_| false);
+        if self.sim.is_running(incarnation.process) {
             self.ledger
                 .violated(Invariant::Process.broken("the broker did not shut down"));
             return;
         }
-        self.ended_by_itself(life);
+        self.ended_by_itself(incarnation);
     }
 
     /// Checks a broker that has exited. Only its disk may have made it fail.
-    fn ended_by_itself(&mut self, life: &Life) {
-        let failure = life.ends.borrow().iter().find_map(|end| end.clone().err());
+    fn ended_by_itself(&mut self, incarnation: &Incarnation) {
+        let failure = incarnation
+            .ends
+            .borrow()
+            .iter()
+            .find_map(|end| end.clone().err());
         self.was_interrupted = failure.is_some();
         let Some(failure) = failure else {
-            if life.stop.is_set() {
+            if incarnation.stop.is_set() {
                 self.ledger.reached(State::CleanRestart);
             } else if !self.ledger.is_violated() {
                 self.ledger
@@ -683,24 +704,24 @@ impl Driver {
             }
             return;
         };
-        if !self.has_disk_failed(life) {
+        if !self.has_disk_failed(incarnation) {
             self.ledger.violated(
                 Invariant::Process
                     .broken(format!("the broker failed on a healthy disk: {failure}")),
             );
         }
-        self.ledger.reached(match life.is_serving() {
+        self.ledger.reached(match incarnation.is_serving() {
             true => State::EndedByDisk,
             false => State::StartFailed,
         });
     }
 
-    fn has_disk_failed(&self, life: &Life) -> bool {
+    fn has_disk_failed(&self, incarnation: &Incarnation) -> bool {
         let errors = |counts: &FaultCounts| {
             let of_files = counts.read_errors + counts.write_errors + counts.flush_errors;
             of_files + counts.name_errors + counts.no_space
         };
-        errors(&self.sim.fault_counts()) > errors(&life.faults) || self.is_stuck()
+        errors(&self.sim.fault_counts()) > errors(&incarnation.faults) || self.is_stuck()
     }
 
     /// Returns whether an abandoned disk operation may still be in progress.
@@ -708,14 +729,14 @@ impl Driver {
         self.sim.fault_counts().stuck_operations > self.once_stuck_count
     }
 
-    fn note_disk(&self, life: &Life) {
-        if self.sim.fault_counts().flush_errors > life.faults.flush_errors {
+    fn record_disk(&self, incarnation: &Incarnation) {
+        if self.sim.fault_counts().flush_errors > incarnation.faults.flush_errors {
             self.ledger.is_disk_suspect.set(true);
         }
     }
 }
 
-impl Life {
+impl Incarnation {
     fn is_serving(&self) -> bool {
         self.is_serving.load(Ordering::Relaxed)
     }

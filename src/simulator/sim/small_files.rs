@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use ringlog_runtime::io::sim::{MachineId, Random, Simulation};
 use ringlog_storage::log::CHECKPOINT_FILE;
 
-use super::checker::Damage;
+use super::checker::Corruption;
 use super::damage::{PARTITION_METADATA, draw_log};
 use super::ledger::Ledger;
 use super::tally::State;
@@ -36,7 +36,7 @@ pub(super) fn rot((sim, machine): (&Simulation, MachineId), ledger: &Ledger, ran
         return;
     };
     if flip((sim, machine), ledger, random, &file) && file.ends_with(CHECKPOINT_FILE) {
-        ledger.damaged(&log, (topic_id, partition), Damage::of_checkpoint());
+        ledger.corrupted(&log, (topic_id, partition), Corruption::of_checkpoint());
     }
 }
 

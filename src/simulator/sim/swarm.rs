@@ -61,9 +61,9 @@ faults! {
 }
 
 /// Only one in this many seeds has disk corruption, because it weakens the checks.
-const DAMAGE_EVERY: u64 = 4;
+const CORRUPTION_EVERY: u64 = 4;
 
-const DAMAGES: [Fault; 3] = [Fault::BitRot, Fault::LostWrite, Fault::MisdirectedWrite];
+const CORRUPTIONS: [Fault; 3] = [Fault::BitRot, Fault::LostWrite, Fault::MisdirectedWrite];
 
 const DISK_FAULTS: [Fault; 5] = [
     Fault::SlowDisk,
@@ -140,9 +140,10 @@ pub(super) struct Swarm {
 impl Swarm {
     /// Draws a seed's faults, except those in `without`.
     pub(super) fn draw(random: &mut Random, without: FaultSet) -> Swarm {
-        let is_damaged = random.below(DAMAGE_EVERY) == 0;
+        let is_corrupt = random.below(CORRUPTION_EVERY) == 0;
         let drawn = Fault::ALL.iter().copied();
-        let drawn = drawn.filter(|fault| random.coin() && (is_damaged || !DAMAGES.contains(fault)));
+        let drawn =
+            drawn.filter(|fault| random.coin() && (is_corrupt || !CORRUPTIONS.contains(fault)));
         let faults = drawn.collect::<FaultSet>();
         Swarm {
             faults: faults.without(without),
@@ -165,7 +166,7 @@ impl Swarm {
 
     /// Draws the corruption to inject now, if any.
     pub(super) fn damage(&self, random: &mut Random) -> Option<Fault> {
-        self.one_of(&DAMAGES, random)
+        self.one_of(&CORRUPTIONS, random)
     }
 
     /// Draws the random faults of one incarnation. Usually the disk and the network work.
@@ -219,8 +220,8 @@ mod tests {
 
     #[test]
     fn most_seeds_have_a_disk_that_keeps_what_it_holds() {
-        let is_damaged = |swarm: &&FaultSet| DAMAGES.iter().any(|fault| swarm.has(*fault));
-        let count = swarms().iter().filter(is_damaged).count();
+        let is_corrupt = |swarm: &&FaultSet| CORRUPTIONS.iter().any(|fault| swarm.has(*fault));
+        let count = swarms().iter().filter(is_corrupt).count();
         assert!((50..150).contains(&count), "{count} of 400");
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use ringlog_runtime::io::sim::FaultCounts;
-use ringlog_storage::log::{Landmark, Landmarks};
+use ringlog_storage::log::{CoveragePoint, CoveragePoints};
 
 /// Defines an enum `Event` of named counters.
 macro_rules! events {
@@ -31,7 +31,8 @@ pub(super) use events;
 
 macro_rules! states {
     ($($(#[doc = $doc:literal])* $variant:ident, $name:literal;)*) => {
-        /// Rare states that the driver and the clients observe. The log's own are [`Landmark`]s.
+        /// Rare states that the driver and the clients observe. The log's own are
+        /// [`CoveragePoint`]s.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub(super) enum State {
             $($(#[doc = $doc])* $variant,)*
@@ -131,11 +132,11 @@ states! {
 }
 
 /// These need a recycled file, which only earlier releases leave.
-const OF_RECYCLING: [Landmark; 4] = [
-    Landmark::SegmentRecycled,
-    Landmark::WrittenMarkMoved,
-    Landmark::RecoveryOverRecycled,
-    Landmark::TornTailAmongOld,
+const OF_RECYCLING: [CoveragePoint; 4] = [
+    CoveragePoint::SegmentRecycled,
+    CoveragePoint::WrittenMarkMoved,
+    CoveragePoint::RecoveryOverRecycled,
+    CoveragePoint::TornTailAmongOld,
 ];
 
 /// Counts by name, in the order of the report.
@@ -149,7 +150,7 @@ impl Tally {
     pub fn new() -> Tally {
         let mut tally = Tally::default();
         tally.add_faults(&FaultCounts::default());
-        tally.add_landmarks(&Landmarks::default());
+        tally.add_coverage(&CoveragePoints::default());
         tally.add_states(&[0; State::COUNT]);
         tally
     }
@@ -161,12 +162,12 @@ impl Tally {
         }
     }
 
-    pub(super) fn add_landmarks(&mut self, landmarks: &Landmarks) {
-        let counted = Landmark::ALL.iter();
-        for &landmark in counted.filter(|landmark| !OF_RECYCLING.contains(landmark)) {
-            self.add(landmark.name(), landmarks.count(landmark));
+    pub(super) fn add_coverage(&mut self, coverage: &CoveragePoints) {
+        let counted = CoveragePoint::ALL.iter();
+        for &point in counted.filter(|point| !OF_RECYCLING.contains(point)) {
+            self.add(point.name(), coverage.count(point));
         }
-        for (name, count) in landmarks.path_counts() {
+        for (name, count) in coverage.path_counts() {
             self.add(name, count);
         }
     }

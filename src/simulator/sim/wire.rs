@@ -16,7 +16,7 @@ use ringlog_runtime::io::{Closer, Reactor, Reader, Writer};
 use super::checker::{Invariant, Violation};
 
 /// How long to wait for a response before the connection is abandoned.
-pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+pub(super) const RESPONSE_TIME_MAX: Duration = Duration::from_secs(2);
 
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -41,8 +41,8 @@ pub(super) struct Wire {
     received: BytesMut,
     next_correlation_id: i32,
     /// The correlation ID of the oldest request without a response.
-    next_answer: i32,
-    pub(super) answer_time_max: Duration,
+    next_response: i32,
+    pub(super) response_time_max: Duration,
     pub(super) response_size_max: usize,
 }
 
@@ -58,8 +58,8 @@ impl Wire {
             closer,
             received: BytesMut::new(),
             next_correlation_id: 1,
-            next_answer: 1,
-            answer_time_max: ANSWER_TIME_MAX,
+            next_response: 1,
+            response_time_max: RESPONSE_TIME_MAX,
             response_size_max: RESPONSE_SIZE_MAX,
         })
     }
@@ -76,7 +76,7 @@ impl Wire {
         let bytes = [bytes];
         let written = self.writer.send(&bytes);
         let reactor = &self.reactor;
-        match reactor.timeout(ANSWER_TIME_MAX, written).await {
+        match reactor.timeout(RESPONSE_TIME_MAX, written).await {
             Some(Ok(())) => Ok(()),
             Some(Err(_)) | None => Err(Lost),
         }
@@ -95,19 +95,19 @@ impl Wire {
     ) -> Result<Result<R::Response, Lost>, Violation> {
         let reactor = self.reactor.clone();
         let frame = reactor
-            .timeout(self.answer_time_max, self.next_frame())
+            .timeout(self.response_time_max, self.next_frame())
             .await;
         let Some(Ok(frame)) = frame else {
             return Ok(Err(Lost));
         };
         let correlation_id = response_correlation_id(&frame);
-        if !matches!(correlation_id, Ok(id) if id == self.next_answer) {
+        if !matches!(correlation_id, Ok(id) if id == self.next_response) {
             return Err(Invariant::Answers.broken(format!(
                 "the response has correlation id {correlation_id:?}, expected {}",
-                self.next_answer
+                self.next_response
             )));
         }
-        self.next_answer += 1;
+        self.next_response += 1;
         match decode_response::<R>(version, frame) {
             Ok(response) => Ok(Ok(response)),
             Err(fault) => Err(Invariant::Answers.broken(format!(

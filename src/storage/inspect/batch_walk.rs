@@ -143,12 +143,12 @@ impl<'a> BatchWalk<'a> {
         let mut crc = 0;
         while at < end {
             let bytes = self.fill(at, READ_SIZE)?;
-            let piece = bytes.len().min((end - at) as usize);
-            if piece == 0 {
+            let chunk = bytes.len().min((end - at) as usize);
+            if chunk == 0 {
                 return Err(shrunk());
             }
-            crc = crc32c::crc32c_append(crc, &bytes[..piece]);
-            at += piece as u64;
+            crc = crc32c::crc32c_append(crc, &bytes[..chunk]);
+            at += chunk as u64;
         }
         Ok(crc)
     }

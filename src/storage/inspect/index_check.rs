@@ -66,7 +66,7 @@ impl IndexCheck {
         let entries = chunks.iter().map(OffsetIndexEntry::decode);
         let mut check = IndexCheck::new(path, base_offset, is_settled);
         check.load(entries.map(Entry::Offset));
-        check.look_behind(bytes, OffsetIndexEntry::SIZE, report);
+        check.inspect_tail(bytes, OffsetIndexEntry::SIZE, report);
         check
     }
 
@@ -81,7 +81,7 @@ impl IndexCheck {
         let entries = chunks.iter().map(TimeIndexEntry::decode);
         let mut check = IndexCheck::new(path, base_offset, is_settled);
         check.load(entries.map(Entry::Time));
-        check.look_behind(bytes, TimeIndexEntry::SIZE, report);
+        check.inspect_tail(bytes, TimeIndexEntry::SIZE, report);
         check
     }
 
@@ -117,16 +117,16 @@ impl IndexCheck {
     }
 
     /// Checks that only zeros follow the entries, and nothing at all in a settled file.
-    fn look_behind(&mut self, bytes: &[u8], entry_size: usize, report: &mut Report<'_>) {
+    fn inspect_tail(&mut self, bytes: &[u8], entry_size: usize, report: &mut Report<'_>) {
         let kept_size = self.entries.len() * entry_size;
-        let behind = &bytes[kept_size..];
-        let are_zeros = behind.iter().all(|&byte| byte == 0);
-        if behind.is_empty() || (are_zeros && !self.is_settled) {
+        let after = &bytes[kept_size..];
+        let are_zeros = after.iter().all(|&byte| byte == 0);
+        if after.is_empty() || (are_zeros && !self.is_settled) {
             return;
         }
         let text = if are_zeros {
-            format!("{} zero bytes after the last entry", behind.len())
-        } else if behind.len() < entry_size {
+            format!("{} zero bytes after the last entry", after.len())
+        } else if after.len() < entry_size {
             "the file ends inside an entry".to_owned()
         } else {
             let count = self.entries.len();

@@ -168,7 +168,7 @@ fn ring_folder(files: &dyn Files, log_directory: &Path) -> PathBuf {
 fn read_link(files: &dyn Files, directory: &Path) -> Option<JournalLink> {
     let bytes = read_small_file(files, &directory.join(CHECKPOINT_FILE)).ok()?;
     let found = FoundCheckpoints::of(&bytes);
-    (found.newest.is_some() && !found.has_spoilt_slot).then_some(found.link)
+    (found.newest.is_some() && !found.has_corrupt_slot).then_some(found.link)
 }
 
 fn identify(files: &dyn Files, directory: &Path) -> Option<TopicIdPartition> {

@@ -416,7 +416,7 @@ impl Partition<'_> {
             report.add(Severity::Problem, &path, Some(stop.position), text);
             return Ok(next.is_none());
         }
-        let behind = if continues { &[] } else { later };
+        let after = if continues { &[] } else { later };
         let unflushed_bytes_max = self
             .checkpoint
             .as_ref()
@@ -425,7 +425,7 @@ impl Partition<'_> {
         let file = self.files.open(&path)?;
         let found = examine_rest(&*file, stop.position, base_offset, end, unflushed)?;
         let judgement = Judgement::new(unflushed_bytes_max, &path, stop, found.flushed_end_max);
-        let torn = match self.look_behind(judgement, &found.remainder, stop, behind, end)? {
+        let torn = match self.inspect_tail(judgement, &found.remainder, stop, after, end)? {
             Ok(torn) => torn,
             Err(error) => {
                 // The error already names the file and position.
@@ -441,7 +441,7 @@ impl Partition<'_> {
             true => Severity::Problem,
             false => Severity::Note,
         };
-        let (severity, text) = if torn.byte_count > 0 || !behind.is_empty() {
+        let (severity, text) = if torn.byte_count > 0 || !after.is_empty() {
             let text = format!(
                 "torn tail: {why}; the next startup truncates the following {} bytes, including {} \
                  complete batches",
@@ -463,7 +463,7 @@ impl Partition<'_> {
 
     /// Adds the `rest` of the segment in which the valid batches stop, and the `later` segments, to
     /// a judgement (rule 8).
-    fn look_behind<'a>(
+    fn inspect_tail<'a>(
         &self,
         mut judgement: Judgement<'a>,
         rest: &Remainder,
@@ -534,7 +534,7 @@ struct Watch {
 impl BatchObserver for Watch {
     fn before(&mut self, batch: &StoredBatch<'_>, state: &LogState, report: &mut Report<'_>) {
         let passed = state.log_end_offset..=batch.header.base_offset;
-        for (path, stored) in self.snapshots.range(passed).map(|(_, noted)| noted) {
+        for (path, stored) in self.snapshots.range(passed).map(|(_, recorded)| recorded) {
             check_producers(path, stored, &state.producers, self.scanned_from, report);
         }
         if let Some((path, checkpoint)) = &self.recovery

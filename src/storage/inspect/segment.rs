@@ -16,7 +16,7 @@ use super::files::{Files, ReadAt, read_small_file};
 use super::index_check::IndexCheck;
 use super::report::{Report, Severity};
 use crate::log::{
-    self, MixedCheck, ScanStop, StoredHeader, discontinuity, extension, mark_place, segment_path,
+    self, MixedCheck, ScanStop, StoredHeader, discontinuity, extension, mark_position, segment_path,
 };
 
 /// Options for scanning a segment.
@@ -231,7 +231,7 @@ fn wrong_records(batch: &BatchView<'_>, decompressor: &mut Decompressor) -> Opti
 /// Returns the position from which nothing was written to the recycled file of the segment at
 /// `base_offset`, or `None` for any other file. A mark within a valid batch is a record's value.
 pub fn written_at_most(file: &dyn ReadAt, base_offset: Offset) -> Result<Option<u64>> {
-    let Some(place) = mark_place(file.size()) else {
+    let Some(place) = mark_position(file.size()) else {
         return Ok(None);
     };
     let mut unit = [0; WRITE_UNIT];

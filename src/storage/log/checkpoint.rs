@@ -19,7 +19,7 @@ use crate::log::index::files::{FileEnd, IndexFiles};
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down};
 use crate::log::state::checkpoint_file::{CheckpointFile, IndexSynced};
-use crate::log::{BrokenRule, CHECKPOINT_FILE, Landmark, LogConfig, LogError, segment_path};
+use crate::log::{BrokenRule, CHECKPOINT_FILE, CoveragePoint, LogConfig, LogError, segment_path};
 pub(super) use schedule::{IN_FLIGHT_MAX, Schedule};
 
 /// The most bytes of index entries that a checkpoint stores itself. More go to the index files, and
@@ -33,9 +33,9 @@ pub(super) async fn advance(log: &Rc<LogInner>) -> Result<(), LogError> {
 }
 
 /// Writes the log's state to both slots, and allows gaps below `end` in them.
-pub(super) async fn promise_gaps(log: &Rc<LogInner>, end: Offset) -> Result<(), LogError> {
+pub(super) async fn allow_gaps(log: &Rc<LogInner>, end: Offset) -> Result<(), LogError> {
     // A truncation in between would lower the first slot's limit.
-    let _turn = log.replication.rewinding.acquire(1).await;
+    let _permit = log.replication.rewinding.acquire(1).await;
     let own = &log.checkpoint;
     own.want_gaps(end);
     advance(log).await?;
@@ -67,7 +67,7 @@ pub(super) fn make(log: &Rc<LogInner>) -> Boxed<'_, Result<(), LogError>> {
                 .collect()
         };
         if older.iter().any(|segment| !segment.is_sealed()) {
-            log.directory.reached(Landmark::CheckpointDuringRoll);
+            log.directory.reached(CoveragePoint::CheckpointDuringRoll);
         }
         if !log.directory.breaks(BrokenRule::CheckpointsAhead) {
             log.flush_to(bytes).await?;

@@ -11,17 +11,17 @@ use crate::log::LogError;
 
 /// Corrupt positions that are remembered, per directory and shard. A disk with more has failed, and
 /// logging them adds nothing.
-const PLACES_MAX: usize = 1_000;
+const ENTRIES_MAX: usize = 1_000;
 
 /// The corrupt positions in one shard's logs in one directory.
 #[derive(Default)]
 pub(super) struct Corruptions {
-    places: RefCell<BTreeSet<(PathBuf, u64)>>,
+    positions: RefCell<BTreeSet<(PathBuf, u64)>>,
 }
 
 impl Corruptions {
     /// Logs and counts a [`LogError::Corrupt`], unless its position is already known.
-    pub(super) fn note(&self, error: &LogError, metrics: &ShardMetrics) {
+    pub(super) fn record(&self, error: &LogError, metrics: &ShardMetrics) {
         let LogError::Corrupt {
             path,
             position,
@@ -30,8 +30,8 @@ impl Corruptions {
         else {
             return;
         };
-        let mut places = self.places.borrow_mut();
-        if places.len() == PLACES_MAX || !places.insert((path.clone(), *position)) {
+        let mut places = self.positions.borrow_mut();
+        if places.len() == ENTRIES_MAX || !places.insert((path.clone(), *position)) {
             return;
         }
         metrics.count_one(Counter::CorruptBatches);
@@ -40,9 +40,9 @@ impl Corruptions {
             "corrupt log file; reads that need the corrupt data fail, and all other records are \
              still served. Stop the broker and run `ringlog log verify` to find the extent"
         );
-        if places.len() == PLACES_MAX {
+        if places.len() == ENTRIES_MAX {
             logging::error!(
-                "found corruption in {PLACES_MAX} locations; further locations will not be logged"
+                "found corruption in {ENTRIES_MAX} locations; further locations will not be logged"
             );
         }
     }

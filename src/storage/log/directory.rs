@@ -13,7 +13,7 @@ use super::index::cache::IndexCache;
 use super::journal::Journals;
 use super::log::LogInner;
 use super::removal::Removals;
-use super::{BrokenRule, DirectoryFault, Landmarks, Log, TailBudget};
+use super::{BrokenRule, CoveragePoints, DirectoryFault, Log, TailBudget};
 use crate::log::abort_index::AbortCache;
 use crate::log::ahead_budget::AheadBudget;
 use crate::log::directory_io::DirectoryIo;
@@ -47,7 +47,7 @@ pub struct DirectoryOptions {
     /// The durability rule that a test disables.
     pub broken_rule: Option<BrokenRule>,
     /// The coverage points that simulations count.
-    pub landmarks: Landmarks,
+    pub coverage: CoveragePoints,
     /// Where the directory's traffic is counted.
     pub metrics: ShardMetrics,
     /// Shared with the other shards that have this directory open.
@@ -73,7 +73,7 @@ impl DirectoryOptions {
             zero_ahead_bytes_max: 1 << 30,
             sealed_files_max: 256,
             broken_rule: None,
-            landmarks: Landmarks::default(),
+            coverage: CoveragePoints::default(),
             metrics: ShardMetrics::new(),
             fault: DirectoryFault::default(),
             shared_disk: SharedDisk::default(),
@@ -353,7 +353,7 @@ impl LogDirectory {
             segments
                 .iter()
                 .for_each(|segment| segment.changed.notify_all());
-            log.tell_progress();
+            log.report_progress();
         }
     }
 }

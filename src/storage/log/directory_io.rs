@@ -13,8 +13,8 @@ use ringlog_runtime::io::{
 
 use crate::log::corruption::Corruptions;
 use crate::log::{
-    BrokenRule, DirectoryFault, DirectoryState, Landmark, Landmarks, LogError, check_failed_flush,
-    note_failed_flush,
+    BrokenRule, CoveragePoint, CoveragePoints, DirectoryFault, DirectoryState, LogError,
+    check_failed_flush, record_failed_flush,
 };
 
 /// How long recovery waits for the writes of a killed process.
@@ -26,7 +26,7 @@ pub(super) struct IoOptions {
     pub(super) metrics: ShardMetrics,
     pub(super) fault: DirectoryFault,
     pub(super) broken_rule: Option<BrokenRule>,
-    pub(super) landmarks: Landmarks,
+    pub(super) coverage: CoveragePoints,
     pub(super) on_failure: Rc<dyn Fn()>,
 }
 
@@ -43,8 +43,8 @@ pub struct DirectoryIo {
     /// Wakes the tasks that must see a failure.
     wake: OnceCell<Box<dyn Fn()>>,
     /// Whether the marker of a failed flush is written, or being written.
-    is_noted: Cell<bool>,
-    noting: RefCell<Option<Task<()>>>,
+    is_recorded: Cell<bool>,
+    marker_task: RefCell<Option<Task<()>>>,
     is_stopped: Cell<bool>,
 }
 
@@ -70,8 +70,8 @@ impl DirectoryIo {
             corruptions: Corruptions::default(),
             noticed: Cell::default(),
             wake: OnceCell::new(),
-            is_noted: Cell::new(false),
-            noting: RefCell::default(),
+            is_recorded: Cell::new(false),
+            marker_task: RefCell::default(),
             is_stopped: Cell::new(false),
         }))
     }
@@ -115,12 +115,12 @@ impl DirectoryIo {
         self.options.broken_rule == Some(rule)
     }
 
-    pub(super) fn landmarks(&self) -> &Landmarks {
-        &self.options.landmarks
+    pub(super) fn coverage(&self) -> &CoveragePoints {
+        &self.options.coverage
     }
 
-    pub(super) fn reached(&self, landmark: Landmark) {
-        self.options.landmarks.reached(landmark);
+    pub(super) fn reached(&self, point: CoveragePoint) {
+        self.options.coverage.reached(point);
     }
 
     /// Shows a future as `work` in the flight recorder.
@@ -266,15 +266,15 @@ impl DirectoryIo {
     }
 
     /// Logs and counts each corruption once. The caller handles other errors.
-    pub(super) fn note_corruption(&self, error: &LogError) {
-        self.corruptions.note(error, self.metrics());
+    pub(super) fn record_corruption(&self, error: &LogError) {
+        self.corruptions.record(error, self.metrics());
     }
 
     /// Handles a failure that any shard has reported, and wakes the tasks that wait for this
     /// shard's logs. No log's state may be borrowed.
     pub fn notice_failure(&self) {
         if self.options.fault.has_flush_failed() {
-            self.note_failed_flush();
+            self.record_failed_flush();
         }
         let state = self.options.fault.state();
         if state <= self.noticed.replace(state) {
@@ -286,20 +286,20 @@ impl DirectoryIo {
     }
 
     /// Writes the marker of a failed flush for the next startup, once.
-    fn note_failed_flush(&self) {
-        if self.is_noted.replace(true) {
+    fn record_failed_flush(&self) {
+        if self.is_recorded.replace(true) {
             return;
         }
         let directory = self.this.upgrade().expect("it is in use");
         let noting = self.reactor().spawn(async move {
-            note_failed_flush(directory.disk(), directory.path(), directory.facts()).await;
+            record_failed_flush(directory.disk(), directory.path(), directory.facts()).await;
         });
-        self.noting.replace(Some(noting));
+        self.marker_task.replace(Some(noting));
     }
 
     /// Waits until the marker of any failed flush is written. Call it before the process exits.
-    pub async fn failure_noted(&self) {
-        let noting = self.noting.take();
+    pub async fn failure_recorded(&self) {
+        let noting = self.marker_task.take();
         if let Some(noting) = noting {
             noting.await;
         }

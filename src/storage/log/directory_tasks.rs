@@ -35,7 +35,7 @@ impl LogDirectory {
             metrics: options.metrics.clone(),
             fault: options.fault.clone(),
             broken_rule: options.broken_rule,
-            landmarks: options.landmarks.clone(),
+            coverage: options.coverage.clone(),
             on_failure: Rc::clone(&options.on_failure),
         };
         let io = DirectoryIo::open(reactor, io_options).await?;
@@ -78,7 +78,7 @@ impl LogDirectory {
         self.mark_stopped();
         self.end_tasks();
         self.journaling().settled().await;
-        self.failure_noted().await;
+        self.failure_recorded().await;
         result
     }
 }

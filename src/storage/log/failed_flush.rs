@@ -19,7 +19,7 @@ fn marker(directory: &Path, boot_id: &str) -> PathBuf {
 }
 
 /// Creates the marker of a failed flush. `facts` describe the directory.
-pub async fn note_failed_flush(disk: &Disk, directory: &Path, facts: &DiskFacts) {
+pub async fn record_failed_flush(disk: &Disk, directory: &Path, facts: &DiskFacts) {
     let marker = marker(directory, &facts.boot_id);
     let options = OpenOptions {
         write: true,

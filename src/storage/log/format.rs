@@ -56,7 +56,7 @@ impl FormatVersion {
     /// version 1 lacks, and write nothing if it fails. It is idempotent, any shard may call it, and
     /// later calls on the same shard do no I/O. A higher version is kept.
     pub async fn raise(&self) -> Result<(), LogError> {
-        let _turn = self.raising.acquire(1).await;
+        let _permit = self.raising.acquire(1).await;
         if self.is_raised.get() {
             return Ok(());
         }
@@ -88,7 +88,7 @@ impl FormatVersion {
         &self,
         journal: Option<Option<&str>>,
     ) -> Result<(), LogError> {
-        let _turn = self.raising.acquire(1).await;
+        let _permit = self.raising.acquire(1).await;
         let change = |text: &str| match journal {
             Some(folder) => MetaProperties::with_journal(text, folder),
             None => MetaProperties::with_format(text, data_format_version(text)?, false),

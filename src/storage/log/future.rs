@@ -96,7 +96,12 @@ impl FutureLog {
     }
 
     fn is_source_truncated(&self) -> bool {
-        self.source.inner.replication.lowest_cut.get().is_some()
+        self.source
+            .inner
+            .replication
+            .lowest_truncation
+            .get()
+            .is_some()
     }
 
     /// Applies the source's settings, truncations and log start offset to the copy.
@@ -105,7 +110,7 @@ impl FutureLog {
         source.check_open()?;
         copy.set_config(source.config.borrow().clone());
         let mut is_diverged = false;
-        if let Some(cut) = source.replication.lowest_cut.take() {
+        if let Some(cut) = source.replication.lowest_truncation.take() {
             match copy.truncate_to(cut).await {
                 Err(LogError::OffsetOutOfRange { .. }) => is_diverged = true,
                 truncated => truncated.map(drop)?,
@@ -142,10 +147,10 @@ impl FutureLog {
             });
         }
         let read = read?;
-        let records = match &read.pieces[..] {
+        let records = match &read.chunks[..] {
             [] if offset < end_bound => self.fill_gap(end_bound)?,
             [piece] => piece.clone(),
-            pieces => pieces.concat().into(),
+            chunks => chunks.concat().into(),
         };
         let last = self
             .source
@@ -247,10 +252,10 @@ impl FutureLog {
         // An earlier move may have failed to delete its source.
         directory.partitions().discard(&self.moved_name()).await?;
         if let Err(error) = directory.disk().rename(&source.path, &moved).await {
-            let is_refused = error.kind() == ErrorKind::CrossesDevices;
+            let is_rejected = error.kind() == ErrorKind::CrossesDevices;
             let error = LogError::io(&source.path, error);
             // After any other error the rename may have happened.
-            if !is_refused && !error.is_out_of_space() {
+            if !is_rejected && !error.is_out_of_space() {
                 directory.fail(&error);
             }
             return Err(error);

@@ -56,7 +56,7 @@ pub struct RecoveryReport {
     /// There were segments but no valid checkpoint, so the scan began with the first segment.
     pub lost_checkpoint: bool,
     /// One of the two checkpoint slots is unreadable, and it may have been the newer one.
-    pub has_spoilt_slot: bool,
+    pub has_corrupt_slot: bool,
     /// A range of offsets that the checkpoint has, but no segment. The log now starts after it.
     pub missing: Option<(Offset, Offset)>,
     /// The whole batches, and the bytes, that recovery discarded after the log end.
@@ -160,7 +160,7 @@ impl Drop for LogInner {
 }
 
 /// Returns what an `acks=all` record survives with these settings.
-fn promise(config: &LogConfig) -> Safety {
+fn guarantee(config: &LogConfig) -> Safety {
     match config.flush_before_ack || config.flush_messages == 1 {
         true => Safety::PowerLoss,
         false => Safety::Kill,
@@ -180,7 +180,7 @@ impl LogInner {
         let name = path.as_os_str().as_encoded_bytes();
         let is_future = name.ends_with(FUTURE_SUFFIX.as_bytes());
         let (writes, replication) = moved.unwrap_or_else(|| {
-            let writes = WriteState::new(state.log_end_offset, promise(&options.config));
+            let writes = WriteState::new(state.log_end_offset, guarantee(&options.config));
             let replication = ReplicationState::default();
             replication.producer_reset.set(options.producer_reset);
             (writes, replication)
@@ -236,7 +236,7 @@ impl LogInner {
 
     /// Returns whether the log is power-safe.
     pub(super) fn flushes_before_ack(&self) -> bool {
-        promise(&self.config.borrow()) == Safety::PowerLoss
+        guarantee(&self.config.borrow()) == Safety::PowerLoss
     }
 
     pub(super) fn progress(&self) -> LogProgress {
@@ -253,7 +253,7 @@ impl LogInner {
     }
 
     /// Reports the log's progress to the shard. None of the log's state may be borrowed.
-    pub(super) fn tell_progress(&self) {
+    pub(super) fn report_progress(&self) {
         self.progressed.notify_all();
         (self.on_progress)(self.progress());
     }
@@ -329,13 +329,13 @@ impl LogInner {
     }
 
     /// Logs and counts corruption. A corrupt index is rebuilt, so only segments mark the log.
-    pub(super) fn note_corruption(&self, error: &LogError) {
+    pub(super) fn record_corruption(&self, error: &LogError) {
         if let LogError::Corrupt { path, .. } = error
             && path.extension() == Some(extension::LOG.as_ref())
         {
             self.replication.has_corruption.set(true);
         }
-        self.directory.note_corruption(error);
+        self.directory.record_corruption(error);
     }
 
     pub(super) fn write_state(&self) -> Ref<'_, WriteState> {
@@ -397,7 +397,7 @@ impl LogInner {
                 self.reactor.spawn(flushing).detach();
             }
         }
-        self.tell_progress();
+        self.report_progress();
     }
 }
 
@@ -499,7 +499,8 @@ impl Log {
     pub fn set_config(&self, config: LogConfig) {
         let is_new = *self.inner.config.borrow() != config;
         if is_new {
-            self.inner.schedule(|it| it.set_guarantee(promise(&config)));
+            self.inner
+                .schedule(|it| it.set_guarantee(guarantee(&config)));
             self.inner.config.replace(config);
             self.inner.directory.checkpoints().want(&self.inner);
         }

@@ -11,7 +11,7 @@
 //!
 //! | Module | Job | Rules |
 //! |---|---|---|
-//! | `broken_rule`, `landmark` | Deliberate faults and coverage points for simulations | |
+//! | `broken_rule`, `coverage_point` | Deliberate faults and coverage points for simulations | |
 //! | `directory_io`, `space` | A directory's disk, its failures and its free space | 10 |
 //! | `index`, `segment` | Segments and their indexes | 7 |
 //! | `removal` | Removal of deleted files | 9 |
@@ -43,6 +43,7 @@ mod cleaner;
 mod config;
 mod copied_cells;
 mod corruption;
+mod coverage_point;
 mod detach;
 mod directory;
 mod directory_io;
@@ -56,7 +57,6 @@ mod format;
 mod future;
 mod index;
 mod journal;
-mod landmark;
 #[allow(
     clippy::module_inception,
     reason = "the type Log has a file of its own"
@@ -101,15 +101,15 @@ pub use broken_rule::BrokenRule;
 pub use cleaner::{BrokenCleaning, CleanReport, CleanRequest, CleanerResources};
 pub(crate) use cleaner::{CLEANED, SWAP_MANIFEST};
 pub use config::LogConfig;
+pub use coverage_point::{CorruptionReport, CoveragePoint, CoveragePoints};
 pub use detach::DetachedLog;
 pub use directory::{DirectoryOptions, LogDirectory};
 pub use error::{LogError, may_be_of_flush};
-pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};
+pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, record_failed_flush};
 pub use fault::{DirectoryFault, DirectoryState, FlushFault};
 pub use foreign::is_foreign_entry;
 pub use future::{Chunk, FutureLog};
 pub use journal::{BrokenJournal, JournalOptions, Journals};
-pub use landmark::{DamageReport, Landmark, Landmarks};
 pub use log::{Log, OpenLog, RecoveryReport};
 pub use lower_layer::move_by_entry;
 pub use names::{
@@ -122,7 +122,7 @@ pub use offset_files::{CheckpointEntry, is_rewritten_file};
 pub use open_error::OpenError;
 pub use positions::{PREDICTED_SIZE_MIN, Positions};
 pub use probe::DiskProbe;
-pub use read::reader::{COLD_READ_SIZE_MIN, FILL_TIME_MAX, Turn};
+pub use read::reader::{COLD_READ_SIZE_MIN, FILL_TIME_MAX, ReadPermit};
 pub use read::time_lookup::{first_of_batch, latest_of_batch};
 pub use read::verification::{VerifyCursor, VerifyPace, VerifyStep, VerifyStop};
 pub use read_types::{
@@ -135,7 +135,7 @@ pub(crate) use recovery::judgement::Unflushed;
 pub use recovery::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk, end_of_nonzero};
 pub(crate) use recovery::rest_search::RestSearch;
 pub(crate) use recovery::suspects::Findings;
-pub use recovery::written_mark::{mark_place, written_at_most};
+pub use recovery::written_mark::{mark_position, written_at_most};
 pub(crate) use replay::batches::replay_with_aborts;
 pub use replay::batches::{ScanStop, discontinuity, replay_batch};
 pub(crate) use replay::mixed::{MixedCheck, StoredHeader};

@@ -40,9 +40,9 @@ use crate::log::state::checkpoint_file::CheckpointFile;
 use crate::log::state::truncated::TruncatedFiles;
 use crate::log::write::roll;
 use crate::log::{
-    BrokenRule, CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OpenError,
-    OpenLog, PARTITION_METADATA, RecoveryReport, checkpoint, cleaner, extension, journal,
-    parse_segment_name, segment_path,
+    BrokenRule, CHECKPOINT_FILE, CorruptionReport, CoveragePoint, Log, LogDirectory, LogError,
+    OpenError, OpenLog, PARTITION_METADATA, RecoveryReport, checkpoint, cleaner, extension,
+    journal, parse_segment_name, segment_path,
 };
 use log_end::SegmentEnd;
 use start::{OpenCheckpoint, Start};
@@ -122,7 +122,7 @@ pub(super) fn open_at(
         opening.drop_snapshots(&core.segments);
         checkpoint_file.link.reset(opening.claim.link);
         let (is_changed, mut report, path) = (opening.is_changed, opening.report, opening.path);
-        count_landmarks(directory, &report, &state, &before);
+        count_coverage(directory, &report, &state, &before);
         let (leftovers, claim, truncated) = (opening.leftovers, opening.claim, opening.truncated);
         directory
             .removals()
@@ -153,17 +153,17 @@ fn stored_checkpoint(start: &Start) -> RecoveryCheckpoint {
     checkpoint
 }
 
-fn count_landmarks(
+fn count_coverage(
     directory: &LogDirectory,
     report: &RecoveryReport,
     state: &LogState,
     before: &RecoveryCheckpoint,
 ) {
     if report.dropped_bytes > 0 {
-        directory.reached(Landmark::TornTail);
+        directory.reached(CoveragePoint::TornTail);
     }
     if (1..state.log_end_offset).contains(&before.state.log_end_offset) {
-        directory.reached(Landmark::RecoveryBehindCheckpoint);
+        directory.reached(CoveragePoint::RecoveryBehindCheckpoint);
     }
 }
 
@@ -419,11 +419,13 @@ impl<'a> Opening<'a> {
             self.is_changed = true;
             let from = state.log_start_offset;
             self.report.missing = Some((from, first));
-            self.directory.landmarks().report(|| DamageReport::Missing {
-                log: self.path.clone(),
-                from,
-                to: first,
-            });
+            self.directory
+                .coverage()
+                .report(|| CorruptionReport::Missing {
+                    log: self.path.clone(),
+                    from,
+                    to: first,
+                });
             state.log_start_offset = first;
         }
     }
@@ -613,7 +615,7 @@ impl<'a> Opening<'a> {
     }
 
     /// Removes the segments and snapshots after the log end.
-    async fn drop_behind(&mut self, later: &[Offset], end: Offset) -> Result<(), LogError> {
+    async fn drop_after_end(&mut self, later: &[Offset], end: Offset) -> Result<(), LogError> {
         self.keep_unless_empty(later).await?;
         let mut names = Vec::new();
         for &base_offset in later {

@@ -15,7 +15,7 @@ pub enum OpenError {
 
 impl OpenError {
     /// Returns whether removing the checkpoint lets recovery truncate the log at the corruption.
-    pub fn can_be_cut(&self) -> bool {
+    pub fn can_truncate(&self) -> bool {
         match self {
             OpenError::Other(LogError::Corrupt { path, .. }) => {
                 path.extension() == Some(extension::LOG.as_ref())

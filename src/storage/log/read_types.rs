@@ -66,10 +66,10 @@ pub enum ReadSource {
 /// Consecutive whole batches, byte for byte as on disk. The buffers may cross shards.
 #[derive(Clone, Debug)]
 pub struct ReadBatches {
-    pub pieces: Vec<Bytes>,
+    pub chunks: Vec<Bytes>,
     /// Bytes of all batches, including `rest`.
     pub size: usize,
-    /// Batches after `pieces` that were only measured. Read them from their offset up to
+    /// Batches after `chunks` that were only measured. Read them from their offset up to
     /// `next_offset`.
     pub rest: Option<Rest>,
     pub source: ReadSource,
@@ -81,7 +81,7 @@ pub struct ReadBatches {
 impl ReadBatches {
     pub(super) fn empty(offset: Offset) -> ReadBatches {
         ReadBatches {
-            pieces: Vec::new(),
+            chunks: Vec::new(),
             size: 0,
             rest: None,
             source: ReadSource::Memory,

@@ -205,7 +205,7 @@ impl Removals {
     }
 
     /// Adapts the pace to a removal that has freed `size` bytes between two times.
-    fn note_removal(&self, size: u64, began: Monotonic, ended: Monotonic) {
+    fn record_removal(&self, size: u64, began: Monotonic, ended: Monotonic) {
         let due = self.due.borrow();
         let arrived = due
             .range((began, u64::MAX)..=(ended, u64::MAX))
@@ -245,7 +245,7 @@ impl Removals {
                             .replace(removal.log_path().map(Path::to_owned));
                         let size = removal.size();
                         self.remove(removal).await;
-                        self.note_removal(size, now, reactor.now());
+                        self.record_removal(size, now, reactor.now());
                         self.running_in.take();
                     }
                 }

@@ -11,8 +11,8 @@ use ringlog_runtime::io::Notify;
 use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
 
 use super::shared_disk::SharedDisk;
+use crate::log::coverage_point::WritePath;
 use crate::log::directory_io::DirectoryIo;
-use crate::log::landmark::WritePath;
 use crate::log::log::LogInner;
 use crate::log::schedule::{DiskSizes, FixedRoute, Scheduler, Settings};
 use crate::log::{StatedLimits, UnwrittenBytes};
@@ -91,7 +91,7 @@ impl Scheduling {
             .metrics()
             .count(Counter::DiskRounds, counts.round_count);
         (0..counts.round_count)
-            .for_each(|_| self.directory.landmarks().count_path(|| WritePath::Round));
+            .for_each(|_| self.directory.coverage().count_path(|| WritePath::Round));
         (self.directory.metrics()).count(Counter::JournalPacedBytes, counts.paced_size);
     }
 

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::log::LogInner;
 use super::write::roll;
-use super::{Landmark, LogError};
+use super::{CoveragePoint, LogError};
 use crate::log::{LEADER_EPOCH_CHECKPOINT, Log, checkpoint, extension, segment_path};
 
 /// See [`Log::stop`].
@@ -90,7 +90,7 @@ pub(super) async fn delete(log: &Rc<LogInner>) -> Result<(), LogError> {
     log.is_closed.set(true);
     drop(log.replication.rewinding.acquire(1).await);
     if log.write_state().is_syncing() {
-        log.directory.reached(Landmark::DeletionDuringFlush);
+        log.directory.reached(CoveragePoint::DeletionDuringFlush);
     }
     // Submitted operations must finish before the rename.
     match end_work(log).await {

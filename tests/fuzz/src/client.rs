@@ -188,28 +188,28 @@ fn answer(frame: Bytes, script: &Script) -> Option<Bytes> {
     if input.is_empty() {
         return None;
     }
-    let mut answer = sound(&header).to_vec();
+    let mut response = sound(&header).to_vec();
     match input.u8() % 4 {
         0 | 1 => {}
         2 => {
             let (position, size) = (usize::from(input.u16()), usize::from(input.u8()));
             let body_start = FRAME_PREFIX_SIZE + 4;
             let bytes = input.take(size);
-            if let Some(target) = answer.get_mut(body_start + position..) {
+            if let Some(target) = response.get_mut(body_start + position..) {
                 let size = bytes.len().min(target.len());
                 target[..size].copy_from_slice(&bytes[..size]);
             }
         }
         _ => {
             let size = usize::from(input.u16());
-            answer.truncate(FRAME_PREFIX_SIZE + 4);
-            answer.extend_from_slice(input.take(size));
-            let size = (answer.len() - FRAME_PREFIX_SIZE) as u32;
-            answer[..FRAME_PREFIX_SIZE].copy_from_slice(&size.to_be_bytes());
+            response.truncate(FRAME_PREFIX_SIZE + 4);
+            response.extend_from_slice(input.take(size));
+            let size = (response.len() - FRAME_PREFIX_SIZE) as u32;
+            response[..FRAME_PREFIX_SIZE].copy_from_slice(&size.to_be_bytes());
         }
     }
     *script.borrow_mut() = input.rest().to_vec();
-    Some(Bytes::from(answer))
+    Some(Bytes::from(response))
 }
 
 /// What a broker with one topic of two partitions would say.

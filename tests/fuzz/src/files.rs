@@ -21,7 +21,7 @@ use ringlog_storage::inspect::{
     BatchWalk, Files, PartitionOptions, ReadAt, Report, verify_log_directory, verify_partition,
     written_at_most,
 };
-use ringlog_storage::log::mark_place;
+use ringlog_storage::log::mark_position;
 
 use crate::directory::{Directory, directory, edit_all, log_directory};
 use crate::input::Input;
@@ -93,7 +93,7 @@ fn checkpoint_file(bytes: &[u8]) {
     let _ = FoundCheckpoints::of(bytes).newer_version;
     let file = InMemory(bytes.to_vec());
     if let Ok(Some(end)) = written_at_most(&file, 0) {
-        let place = mark_place(bytes.len() as u64).expect("a mark has a place");
+        let place = mark_position(bytes.len() as u64).expect("a mark has a place");
         assert!(end <= place + 4096);
     }
 }

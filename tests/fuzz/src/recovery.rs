@@ -176,7 +176,7 @@ async fn read_all(log: &Log) -> Vec<(Offset, Offset)> {
             Err(LogError::Corrupt { .. } | LogError::Io { .. }) => return found,
             Err(error) => panic!("reading at {offset} of {end_bound}: {error}"),
         };
-        let bytes = read.pieces.concat();
+        let bytes = read.chunks.concat();
         assert_eq!(bytes.len(), read.size);
         let mut batches = BatchIter::new(&bytes, CrcCheck::Verify);
         for batch in &mut batches {

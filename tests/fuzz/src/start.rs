@@ -38,7 +38,7 @@ const SETTINGS: [&str; 5] = [
 const STEP_COUNT_MAX: u64 = 2_000_000;
 
 /// Answers that a partition is read with at most.
-const ANSWERS_MAX: usize = 20;
+const RESPONSES_MAX: usize = 20;
 
 /// Where a partition starts and ends; `None` when it cannot be asked.
 type Ends = BTreeMap<(Arc<str>, PartitionIndex), Option<(Offset, Offset)>>;
@@ -194,7 +194,7 @@ async fn read(client: &Client, topic: &TopicView, index: PartitionIndex, end: Of
         return;
     }
     let mut decompressor = Decompressor::new();
-    for _ in 0..ANSWERS_MAX {
+    for _ in 0..RESPONSES_MAX {
         let Ok(fetched) = fetcher.next().await else {
             return;
         };

@@ -68,8 +68,8 @@ fn grow(wire: &mut Wire, topic: &Topic, count: i32) {
 fn partition_count(wire: &mut Wire, topic: &Topic) -> i32 {
     let asked = MetadataRequestTopic::default().with_name(Some(topic_name(&topic.name)));
     let request = MetadataRequest::default().with_topics(Some(vec![asked]));
-    let answer = wire.call(12, &request);
-    let partitions = &answer.topics[0].partitions;
+    let response = wire.call(12, &request);
+    let partitions = &response.topics[0].partitions;
     for partition in partitions {
         assert_eq!((partition.error_code, partition.leader_id.0), (0, NODE_ID));
     }
@@ -103,7 +103,7 @@ fn partitions_are_added_in_every_version_and_serve_at_once() {
 }
 
 #[test]
-fn what_is_refused_is_refused_with_kafkas_code_and_sentence() {
+fn what_is_rejected_is_rejected_with_kafkas_code_and_sentence() {
     let broker = TestBroker::start(&[NODE]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 2, &[]);
@@ -243,12 +243,12 @@ impl Load {
     ) {
         let offset = crate::eventually("the partition takes the record", || {
             let topic = &self.topic;
-            let answer = produce_in(wire, PRODUCE_VERSION, ACKS_ALL, topic, partition, records);
+            let response = produce_in(wire, PRODUCE_VERSION, ACKS_ALL, topic, partition, records);
             // The shard that answers the metadata may be a step ahead of the partition's.
-            let error = ErrorCode::from_code(answer.error_code);
+            let error = ErrorCode::from_code(response.error_code);
             let may_pass = [ErrorCode::None, ErrorCode::UnknownTopicOrPartition];
             assert!(may_pass.contains(&error), "{partition}: {error}");
-            (!error.is_error()).then_some(answer.base_offset)
+            (!error.is_error()).then_some(response.base_offset)
         });
         let mut acknowledged = self.acknowledged.lock().unwrap();
         let before = acknowledged.insert((partition, offset), value);

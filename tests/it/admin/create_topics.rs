@@ -101,7 +101,7 @@ fn every_version_creates() {
 }
 
 #[test]
-fn what_cannot_be_created_is_refused_with_kafkas_codes() {
+fn what_cannot_be_created_is_rejected_with_kafkas_codes() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     create(&mut wire, "there", 1, &[]);
@@ -171,7 +171,7 @@ fn what_cannot_be_created_is_refused_with_kafkas_codes() {
 }
 
 #[test]
-fn a_topic_that_stands_twice_in_a_request_is_refused_and_others_are_not() {
+fn a_topic_that_stands_twice_in_a_request_is_rejected_and_others_are_not() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topics = ["twice", "once", "twice"].map(|name| new_topic(name, 1, &[]));
@@ -241,8 +241,8 @@ fn a_partition_that_cannot_be_made_is_offline() {
     for partition in [0, 2, 3] {
         produce(&mut wire, &topic, partition, &batch(&["x"]));
     }
-    let refused = produce_in(&mut wire, 9, -1, &topic, 1, &batch(&["x"]));
-    assert_eq!(refused.error_code, code(ErrorCode::KafkaStorageError));
+    let rejected = produce_in(&mut wire, 9, -1, &topic, 1, &batch(&["x"]));
+    assert_eq!(rejected.error_code, code(ErrorCode::KafkaStorageError));
     assert_eq!(offline(), 1);
     assert_eq!(delete(&mut wire, 5, &topic), 0);
     assert_eq!(offline(), 0);

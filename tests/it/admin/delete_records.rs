@@ -119,7 +119,7 @@ fn each_partition_has_its_own_answer() {
     ]);
     for version in versions(Api::DeleteRecords) {
         let response = wire.call(version, &request);
-        let answers = response.topics.iter().flat_map(|topic| {
+        let replies = response.topics.iter().flat_map(|topic| {
             let name = topic.name.0.to_string();
             let of_topic = topic.partitions.iter().map(move |one| {
                 let text = format!("{name} {}", one.partition_index);
@@ -127,8 +127,8 @@ fn each_partition_has_its_own_answer() {
             });
             of_topic.collect::<Vec<_>>()
         });
-        let mut answers: Vec<_> = answers.collect();
-        answers.sort();
+        let mut replies: Vec<_> = replies.collect();
+        replies.sort();
         let unknown = code(ErrorCode::UnknownTopicOrPartition);
         let expected = [
             (
@@ -146,7 +146,7 @@ fn each_partition_has_its_own_answer() {
             ("t 7", unknown, -1),
         ];
         let expected = expected.map(|(text, error, low)| (text.to_owned(), error, low));
-        assert_eq!(answers, expected, "version {version}");
+        assert_eq!(replies, expected, "version {version}");
     }
 }
 

@@ -139,11 +139,11 @@ fn what_cannot_be_described() {
     let is_without_id =
         |topic: &described::DescribeTopicPartitionsResponseTopic| topic.topic_id == Uuid::nil();
     assert!(is_without_id(&page.topics[0]) && is_without_id(&page.topics[3]));
-    let refused = code(ErrorCode::InvalidRequest);
+    let rejected = code(ErrorCode::InvalidRequest);
     for (names, cursor) in [(["a", "c"], ("b", 0)), (["a", "b"], ("b", -1))] {
         let page = describe(&mut wire, &names, 2000, Some(cursor));
         let errors: Vec<_> = page.topics.iter().map(|topic| topic.error_code).collect();
-        assert_eq!(errors, [refused; 2], "{cursor:?}");
+        assert_eq!(errors, [rejected; 2], "{cursor:?}");
     }
     assert_eq!(describe(&mut wire, &[], 9, Some(("b", -1))).topics, []);
     // All topics, from one on that is gone.

@@ -16,7 +16,7 @@ const AUTO_CREATION_VERSION_MIN: i16 = 4;
 /// From this version on topics may be asked for by id.
 const TOPIC_ID_VERSION_MIN: i16 = 12;
 /// From this version on answers have topic ids.
-const ANSWERED_ID_VERSION_MIN: i16 = 10;
+const RESPONSE_ID_VERSION_MIN: i16 = 10;
 
 fn by_names(names: &[&str], version: i16, may_create: bool) -> MetadataRequest {
     let topics = names
@@ -82,7 +82,7 @@ fn every_version_describes_the_cluster_and_a_topic() {
             (described.error_code, name(described).as_str()),
             (0, "described")
         );
-        if version >= ANSWERED_ID_VERSION_MIN {
+        if version >= RESPONSE_ID_VERSION_MIN {
             assert_eq!(described.topic_id, topic.id);
         }
         let partitions = &described.partitions;
@@ -124,8 +124,11 @@ fn a_topic_that_is_asked_for_is_created_if_client_and_broker_want_it() {
     for version in versions(Api::Metadata) {
         let wanted = format!("created-{version}");
         if version >= AUTO_CREATION_VERSION_MIN {
-            let refused = ask(&mut wire, version, &wanted, false);
-            assert_eq!(refused.error_code, code(ErrorCode::UnknownTopicOrPartition));
+            let rejected = ask(&mut wire, version, &wanted, false);
+            assert_eq!(
+                rejected.error_code,
+                code(ErrorCode::UnknownTopicOrPartition)
+            );
         }
         let created = ask(&mut wire, version, &wanted, true);
         assert_eq!((created.error_code, created.partitions.len()), (0, 3));
@@ -147,9 +150,12 @@ fn nothing_is_created_where_auto_creation_is_off() {
     let broker = TestBroker::start(&["auto.create.topics.enable=false"]);
     let mut wire = broker.connect();
     for version in versions(Api::Metadata) {
-        let refused = ask(&mut wire, version, "wanted", true);
-        assert_eq!(refused.error_code, code(ErrorCode::UnknownTopicOrPartition));
-        assert!(refused.partitions.is_empty());
+        let rejected = ask(&mut wire, version, "wanted", true);
+        assert_eq!(
+            rejected.error_code,
+            code(ErrorCode::UnknownTopicOrPartition)
+        );
+        assert!(rejected.partitions.is_empty());
     }
     assert!(wire.call(12, &all()).topics.is_empty());
 }
@@ -179,10 +185,10 @@ fn names_that_no_topic_can_have_are_invalid() {
     let too_long = "x".repeat(250);
     for version in versions(Api::Metadata) {
         for wanted in ["a/b", "..", ".", "gr\u{fc}n", "a b", "", too_long.as_str()] {
-            let refused = ask(&mut wire, version, wanted, true);
+            let rejected = ask(&mut wire, version, wanted, true);
             let invalid = code(ErrorCode::InvalidTopicException);
             assert_eq!(
-                refused.error_code, invalid,
+                rejected.error_code, invalid,
                 "{wanted:?} in version {version}"
             );
         }
@@ -266,15 +272,15 @@ fn what_is_asked_twice_is_answered_once_and_ids_count_before_names() {
     assert_eq!(told(&[(Some("a"), b.id)]), [found("b")]);
     let no_id = code(ErrorCode::UnknownTopicId);
     assert_eq!(told(&[(Some("a"), unknown)]), [(String::new(), no_id)]);
-    let refused = code(ErrorCode::InvalidRequest);
+    let rejected = code(ErrorCode::InvalidRequest);
     let nameless = [(None, nil), (Some("a"), nil)];
-    let expected = [(String::new(), refused), ("a".to_owned(), refused)];
+    let expected = [(String::new(), rejected), ("a".to_owned(), rejected)];
     assert_eq!(told(&nameless), expected);
     // Those have the field and must not use it.
-    for version in ANSWERED_ID_VERSION_MIN..TOPIC_ID_VERSION_MIN {
+    for version in RESPONSE_ID_VERSION_MIN..TOPIC_ID_VERSION_MIN {
         for topic in [(Some("a"), a.id), (None, a.id), (None, nil)] {
             let response = wire.call(version, &asked(&[topic]));
-            assert_eq!(response.topics[0].error_code, refused, "version {version}");
+            assert_eq!(response.topics[0].error_code, rejected, "version {version}");
             assert!(response.brokers.is_empty());
         }
     }

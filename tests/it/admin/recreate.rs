@@ -148,10 +148,10 @@ impl Load {
             number += 1;
             let value = format!("{} {writer} {number}", topic.id);
             let records = &batch(&[&value]);
-            let answer = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, records);
-            match answer.error_code {
+            let response = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, records);
+            match response.error_code {
                 0 => {
-                    let acknowledged = (topic, answer.base_offset, value);
+                    let acknowledged = (topic, response.base_offset, value);
                     self.acknowledged.lock().unwrap().push(acknowledged);
                 }
                 error => {
@@ -168,9 +168,9 @@ impl Load {
         let records = &batch(&["by name"]);
         while self.goes_on() {
             let version = PRODUCE_BY_NAME_VERSION;
-            let answer = produce_in(&mut wire, version, ACKS_ALL, &topic, 0, records);
-            assert!(answer.error_code == 0 || is_gone(answer.error_code));
-            if answer.error_code != 0 {
+            let response = produce_in(&mut wire, version, ACKS_ALL, &topic, 0, records);
+            assert!(response.error_code == 0 || is_gone(response.error_code));
+            if response.error_code != 0 {
                 std::thread::sleep(RETRY_BACKOFF);
             }
         }

@@ -45,8 +45,8 @@ fn a_brokers_address_passes_the_clients_that_a_dynamic_rate_delays() {
     wait_for("a response to the address of a broker", || {
         let (mut broker, sent) = connect(cluster.address(2).ip());
         broker
-            .answers_within(Duration::from_secs(5))
+            .responds_within(Duration::from_secs(5))
             .then(|| broker.receive(sent))
     });
-    assert!(!client.has_answer());
+    assert!(!client.has_response());
 }

@@ -24,14 +24,14 @@ pub(crate) fn meta_properties(directory: &Path) -> String {
     std::fs::read_to_string(directory.join("meta.properties")).unwrap()
 }
 
-fn assert_refused(output: &Output, expected: &str) {
+fn assert_rejected(output: &Output, expected: &str) {
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success(), "{stderr}");
     assert!(stderr.contains(expected), "{expected}: {stderr}");
 }
 
 /// Starts a node that must exit with 1, give `expected` as the cause, and change nothing.
-pub(crate) fn assert_start_refused(cluster: &mut TestCluster, id: i32, expected: &[&str]) {
+pub(crate) fn assert_start_rejected(cluster: &mut TestCluster, id: i32, expected: &[&str]) {
     let data = cluster.data(id);
     let files = || {
         let mut files = data.exists().then(|| contents(&data))?;
@@ -53,10 +53,10 @@ pub(crate) fn assert_start_refused(cluster: &mut TestCluster, id: i32, expected:
 #[test]
 fn a_member_needs_an_explicit_format_with_a_cluster_id() {
     let mut cluster = TestCluster::new(&THREE, &[]);
-    assert_start_refused(&mut cluster, 1, &["ringlog format --cluster-id"]);
-    assert_refused(&cluster.try_format(1, &[]), "ringlog cluster random-uuid");
+    assert_start_rejected(&mut cluster, 1, &["ringlog format --cluster-id"]);
+    assert_rejected(&cluster.try_format(1, &[]), "ringlog cluster random-uuid");
     for (id, cause) in [("", "1024 bytes"), ("--standalone", "missing")] {
-        assert_refused(&cluster.try_format(1, &["--cluster-id", id]), cause);
+        assert_rejected(&cluster.try_format(1, &["--cluster-id", id]), cause);
     }
     assert!(!cluster.data(1).exists());
 
@@ -70,7 +70,7 @@ fn a_member_needs_an_explicit_format_with_a_cluster_id() {
     assert!(text.contains("ringlog.format=3\n"), "{text}");
 
     cluster.format(1, id.trim());
-    assert_refused(
+    assert_rejected(
         &cluster.try_format(1, &["-t", CLUSTER_ID]),
         "belongs to cluster",
     );
@@ -88,8 +88,8 @@ fn a_bootstrap_server_that_may_be_another_host_does_not_make_a_single_node() {
     cluster.configure(1, "controller.quorum.voters=");
     cluster.configure(1, "controller.quorum.bootstrap.servers=other.invalid:9093");
     let doubt = "may be this node or another one";
-    assert_refused(&cluster.try_format(1, &["-t", CLUSTER_ID]), doubt);
-    assert_start_refused(&mut cluster, 1, &[doubt]);
+    assert_rejected(&cluster.try_format(1, &["-t", CLUSTER_ID]), doubt);
+    assert_start_rejected(&mut cluster, 1, &[doubt]);
     cluster.try_format(1, &["-t", CLUSTER_ID, "--no-initial-controllers"]);
     assert!(meta_properties(&cluster.data(1)).contains("ringlog.format=3\n"));
 }
@@ -101,7 +101,7 @@ fn an_added_directory_gets_the_members_format() {
     let (first, second) = (cluster.data(1), cluster.data(1).with_extension("more"));
     let log_dirs = format!("log.dirs={},{}", first.display(), second.display());
     cluster.configure(1, &log_dirs);
-    assert_start_refused(
+    assert_start_rejected(
         &mut cluster,
         1,
         &["has no meta.properties", "ringlog format"],
@@ -122,7 +122,7 @@ fn one_voter_is_a_member_only_if_the_id_is_an_option() {
     assert!(meta_properties(&cluster.data(1)).contains("ringlog.format=1\n"));
     cluster.wipe(1);
     let standalone = cluster.try_format(1, &["-t", CLUSTER_ID, "--standalone"]);
-    assert_refused(&standalone, "controller.quorum.voters defines a static one");
+    assert_rejected(&standalone, "controller.quorum.voters defines a static one");
     cluster.format(1, CLUSTER_ID);
     assert!(meta_properties(&cluster.data(1)).contains("ringlog.format=3\n"));
 
@@ -136,7 +136,7 @@ fn one_voter_is_a_member_only_if_the_id_is_an_option() {
 fn a_single_nodes_directory_is_kept_and_needs_both_roles() {
     let mut cluster = TestCluster::new(&[(1, Roles::Broker), (2, Roles::Controller)], &[]);
     copy(Path::new(FORMAT_1), &cluster.data(1));
-    assert_start_refused(&mut cluster, 1, &["process.roles=broker,controller"]);
+    assert_start_rejected(&mut cluster, 1, &["process.roles=broker,controller"]);
 
     let cluster = TestCluster::new(&THREE, &[]);
     copy(Path::new(FORMAT_1), &cluster.data(1));
@@ -149,7 +149,7 @@ fn a_single_nodes_directory_is_kept_and_needs_both_roles() {
 fn a_member_does_not_import_kafkas_directory() {
     let mut cluster = TestCluster::new(&THREE, &[]);
     copy(Path::new(SAMPLE), &cluster.data(1));
-    assert_start_refused(&mut cluster, 1, &["Apache Kafka", "multi-node"]);
+    assert_start_rejected(&mut cluster, 1, &["Apache Kafka", "multi-node"]);
 }
 
 #[test]
@@ -270,7 +270,7 @@ fn kafkas_options_take_effect_or_are_reported() {
     let (cluster, list) = dynamic_cluster();
     let refused = |arguments: &[&str], cause| {
         let output = cluster.try_format(1, &[&["-t", CLUSTER_ID], arguments].concat());
-        assert_refused(&output, cause);
+        assert_rejected(&output, cause);
     };
     refused(&["-I", &list, "-s"], "cannot be used with");
     refused(&["-I", "1@host:9093"], "id@host:port:directory");
@@ -322,7 +322,7 @@ fn ignore_formatted_skips_kafkas_directory_of_the_same_cluster() {
     copy(Path::new(SAMPLE), &cluster.data(1));
     let before = contents(&cluster.data(1));
     let other = cluster.try_format(1, &["-g", "-t", CLUSTER_ID]);
-    assert_refused(&other, "belongs to cluster");
+    assert_rejected(&other, "belongs to cluster");
     let output = formatted(&cluster, 1, &["-g", "-t", "MkU3OEVBNTcwNTJENDM2Qg"]);
     assert!(output.contains("`ringlog start` imports it"), "{output}");
     assert!(contents(&cluster.data(1)) == before);

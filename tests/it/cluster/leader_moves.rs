@@ -107,7 +107,10 @@ fn waiting_requests_succeed_across_an_election_a_reassignment_and_a_shutdown() {
         wait_for("the move", || {
             cluster.partition(&topic, 0).filter(|it| it.leader == 2)
         });
-        assert!(!pipeline.0.has_answer(), "{name}: nothing is committed yet");
+        assert!(
+            !pipeline.0.has_response(),
+            "{name}: nothing is committed yet"
+        );
         cluster.resume(3);
         assert_eq!(
             pipeline.acknowledged(),

@@ -148,8 +148,8 @@ fn an_eligible_replica_leads_and_the_old_leader_drops_its_uncommitted_records() 
     cluster.stop(2);
     cluster.wait_for_isr(&topic, 0, &[1]);
     let mut wire = cluster.connect(1);
-    let refused = produce_in(&mut wire, 13, ACKS_ALL, &topic, 0, &batch(&["refused"]));
-    assert_eq!(refused.error_code, code(ErrorCode::NotEnoughReplicas));
+    let rejected = produce_in(&mut wire, 13, ACKS_ALL, &topic, 0, &batch(&["refused"]));
+    assert_eq!(rejected.error_code, code(ErrorCode::NotEnoughReplicas));
     assert_eq!(
         produce_in(&mut wire, 13, 1, &topic, 0, &batch(&["lost"])).error_code,
         0

@@ -81,7 +81,7 @@ fn a_produce_request_does_not_roll_a_followers_log() {
     let mut cluster = with_own_controller(&NO_TIMEOUTS);
     let topic = cluster.create_topic("t", &[&[1, 2]], &[MIN_ISR_2, ROLLS_EACH_MINUTE]);
     cluster.produce(&topic, 0, &keyed(now() - 120_000));
-    let refused = produce_in(
+    let rejected = produce_in(
         &mut cluster.connect(2),
         13,
         ACKS_ALL,
@@ -89,7 +89,7 @@ fn a_produce_request_does_not_roll_a_followers_log() {
         0,
         &keyed(now()),
     );
-    assert_eq!(refused.error_code, code(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(rejected.error_code, code(ErrorCode::NotLeaderOrFollower));
     cluster.stop(2);
     let files = fs::read_dir(cluster.data(2).join("t-0")).unwrap();
     let paths = files.map(|it| it.unwrap().path());

@@ -10,7 +10,7 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
 use nix::sys::signal::Signal;
 
-use crate::cluster::format::{THREE, assert_start_refused, meta_properties};
+use crate::cluster::format::{THREE, assert_start_rejected, meta_properties};
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
 use crate::commands::log_files::log;
 use crate::process::BrokerProcess;
@@ -132,16 +132,16 @@ fn a_standalone_controller_founds_a_dynamic_quorum() {
 }
 
 #[test]
-fn a_wrong_cluster_id_and_a_duplicate_node_id_are_refused() {
+fn a_wrong_cluster_id_and_a_duplicate_node_id_are_rejected() {
     let mut cluster = TestCluster::new(&THREE, &[]);
     cluster.format_and_start(&[1, 2, 3]);
     cluster.stop(3);
     cluster.wipe(3);
     cluster.format(3, "another-cluster");
-    assert_start_refused(&mut cluster, 3, &["another-cluster", CLUSTER_ID]);
+    assert_start_rejected(&mut cluster, 3, &["another-cluster", CLUSTER_ID]);
     cluster.add_node(4, Roles::Broker);
     cluster.format(4, "another-cluster");
-    assert_start_refused(&mut cluster, 4, &["another-cluster", CLUSTER_ID]);
+    assert_start_rejected(&mut cluster, 4, &["another-cluster", CLUSTER_ID]);
 
     cluster.wipe(4);
     cluster.format_and_start(&[4]);
@@ -176,8 +176,8 @@ fn a_node_without_a_quorum_says_so_and_is_healthy_but_not_ready() {
     let pages = cluster.metrics_address(1);
     assert_eq!(wait_for("/healthz", || status(pages, "/healthz")), 200);
     assert_eq!(status(pages, "/readyz"), Some(503));
-    let refusal = TcpStream::connect(cluster.address(1)).unwrap_err();
-    assert_eq!(refusal.kind(), std::io::ErrorKind::ConnectionRefused);
+    let rejection = TcpStream::connect(cluster.address(1)).unwrap_err();
+    assert_eq!(rejection.kind(), std::io::ErrorKind::ConnectionRefused);
     assert!(std::net::TcpListener::bind(cluster.address(1)).is_err());
     cluster.signal(1, Signal::SIGTERM);
     assert!(cluster.wait_for_exit(1).code().is_some());
@@ -196,7 +196,7 @@ fn a_second_single_node_is_not_converted() {
     cluster.kill(1);
     cluster.wipe(1);
     copy(&Path::new(DATA).join("format-1-clean"), &cluster.data(1));
-    assert_start_refused(&mut cluster, 1, &[CLUSTER_ID]);
+    assert_start_rejected(&mut cluster, 1, &[CLUSTER_ID]);
 }
 
 /// A partition and the offsets and values of its records.

@@ -71,8 +71,8 @@ fn topics_grow_and_are_described_with_their_sizes() {
         &["add-partitions", "t", "-p", "9", "--validate-only"],
     );
     assert_eq!(validated.done(), "");
-    let refused = topic(&broker, &["add-partitions", "t", "-p", "3"]);
-    refused.failed("Topic already has 3 partition(s).");
+    let rejected = topic(&broker, &["add-partitions", "t", "-p", "3"]);
+    rejected.failed("Topic already has 3 partition(s).");
     let v = create(&mut wire, "v", 2, &[]);
     let records = batch(&["a record"]);
     produce(&mut wire, &v, 1, &records);

@@ -58,8 +58,8 @@ fn nothing_changes_without_consent() {
     assert!(!host.path("var").exists());
 
     host.put("answer", "y");
-    let answer = File::open(host.path("answer")).unwrap();
-    stdout_of(host.command("apply").stdin(answer).output().unwrap());
+    let response = File::open(host.path("answer")).unwrap();
+    stdout_of(host.command("apply").stdin(response).output().unwrap());
     assert!(host.tune("undo --dry-run").contains("restore"));
     assert!(host.tune_fails("undo").contains("not confirmed"));
     assert_eq!(host.get(HUGE_PAGES), "madvise");

@@ -73,11 +73,11 @@ fn measured_budgets_replace_those_of_a_profile_and_reach_the_broker() {
         .unwrap();
     let (mut stdout, mut banner) = (broker.stdout.take().unwrap(), "R".to_owned());
     let started = stdout.read_exact(&mut [0]);
-    let refused = with_config("tune io", &link).output().unwrap();
+    let rejected = with_config("tune io", &link).output().unwrap();
     signal(&broker, Signal::SIGTERM);
     stdout.read_to_string(&mut banner).unwrap();
     assert!(broker.wait().unwrap().success() && started.is_ok());
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("stop the broker first"));
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("stop the broker first"));
     let mib = |index: usize| report["budgets"][index]["value"].as_u64().unwrap() / MIB;
     let expected = format!(
         "I/O budgets: cleaner {} MiB/s, verification off; per shard: write window {} MiB, \

@@ -228,7 +228,7 @@ fn only_the_keys_that_were_asked_for_are_shown() {
 }
 
 #[test]
-fn resources_that_there_are_not_are_refused_beside_those_that_there_are() {
+fn resources_that_there_are_not_are_rejected_beside_those_that_there_are() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     create(&mut wire, "t", 1, &[]);
@@ -432,7 +432,7 @@ fn every_version_changes_settings() {
 }
 
 #[test]
-fn refusals_reach_the_client_with_their_reasons() {
+fn rejections_reach_the_client_with_their_reasons() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     create(&mut wire, "t", 1, &[]);
@@ -481,8 +481,8 @@ fn refusals_reach_the_client_with_their_reasons() {
         ),
     ];
     for (resource, operation, error, message) in cases {
-        let answer = alter(&mut wire, resource, operation);
-        assert_eq!(answer, (code(error), Some(message.to_owned())));
+        let response = alter(&mut wire, resource, operation);
+        assert_eq!(response, (code(error), Some(message.to_owned())));
     }
     assert_eq!(describe(&mut wire, (BROKER, ""), None), Ok(vec![]));
 }
@@ -505,7 +505,7 @@ fn lists_change_item_by_item() {
 }
 
 #[test]
-fn names_and_values_of_any_size_are_answered() {
+fn names_and_values_of_any_size_get_responses() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     create(&mut wire, "t", 1, &[]);

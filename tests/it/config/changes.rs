@@ -37,7 +37,7 @@ fn everywhere(code: i16) -> Vec<i16> {
 }
 
 #[test]
-fn a_smaller_limit_refuses_larger_batches_on_every_shard() {
+fn a_smaller_limit_rejects_larger_batches_on_every_shard() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", PARTITIONS, &[]);
@@ -46,9 +46,9 @@ fn a_smaller_limit_refuses_larger_batches_on_every_shard() {
     set(&mut wire, (TOPIC, "t"), "max.message.bytes", "1000");
     // Whichever shard a connection is served by.
     let mut other = broker.connect();
-    let refused = everywhere(code(MessageTooLarge));
-    assert_eq!(outcomes(&mut wire, &topic, &large), refused);
-    assert_eq!(outcomes(&mut other, &topic, &large), refused);
+    let rejected = everywhere(code(MessageTooLarge));
+    assert_eq!(outcomes(&mut wire, &topic, &large), rejected);
+    assert_eq!(outcomes(&mut other, &topic, &large), rejected);
     alter(&mut wire, (TOPIC, "t"), ("max.message.bytes", DELETE, None));
     assert_eq!(outcomes(&mut other, &topic, &large), everywhere(0));
 }
@@ -67,11 +67,15 @@ fn a_brokers_limit_is_that_of_topics_without_their_own() {
     let large = batch(&["x".repeat(2000)]);
     for resource in ["", NODE] {
         set(&mut wire, (BROKER, resource), "message.max.bytes", "1000");
-        let refused = everywhere(code(MessageTooLarge));
-        assert_eq!(outcomes(&mut wire, &plain, &large), refused, "{resource:?}");
+        let rejected = everywhere(code(MessageTooLarge));
+        assert_eq!(
+            outcomes(&mut wire, &plain, &large),
+            rejected,
+            "{resource:?}"
+        );
         assert_eq!(outcomes(&mut wire, &own, &large), everywhere(0));
         let later = create(&mut wire, &format!("later{resource}"), PARTITIONS, &[]);
-        assert_eq!(outcomes(&mut wire, &later, &large), refused);
+        assert_eq!(outcomes(&mut wire, &later, &large), rejected);
         alter(
             &mut wire,
             (BROKER, resource),
@@ -191,8 +195,8 @@ fn rules_for_timestamps_change() {
         "message.timestamp.before.max.ms",
         "1000",
     );
-    let refused = everywhere(code(InvalidTimestamp));
-    assert_eq!(outcomes(&mut wire, &topic, &records), refused);
+    let rejected = everywhere(code(InvalidTimestamp));
+    assert_eq!(outcomes(&mut wire, &topic, &records), rejected);
     set(
         &mut wire,
         resource,
@@ -222,8 +226,8 @@ fn a_topic_that_becomes_compacted_wants_keys_and_keeps_everything() {
     let topic = create(&mut wire, "t", 1, &[]);
     assert_eq!(outcome(&mut wire, &topic, 0, &batch(&["without"])), 0);
     set(&mut wire, (TOPIC, "t"), "cleanup.policy", "compact");
-    let refused = outcome(&mut wire, &topic, 0, &batch(&["without"]));
-    assert_eq!(refused, code(InvalidRecord));
+    let rejected = outcome(&mut wire, &topic, 0, &batch(&["without"]));
+    assert_eq!(rejected, code(InvalidRecord));
     for value in ["1", "2"] {
         assert_eq!(outcome(&mut wire, &topic, 0, &keyed("k", value)), 0);
     }

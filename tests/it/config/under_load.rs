@@ -98,26 +98,26 @@ impl Load {
                 let (version, acks) = (PRODUCE_VERSION, ACKS_ALL);
                 produce_in(&mut wire, version, acks, &self.topic, partition, &records)
             };
-            let answer = send();
+            let response = send();
             let settled = before.filter(|_| before == self.settled());
             if let Some(settled) = settled {
-                let is_refused = value.len() > settled.limit;
-                assert_eq!(answer.error_code != 0, is_refused, "{}", settled.change);
-                let has_time = answer.log_append_time_ms >= 0;
-                assert!(is_refused || has_time == settled.has_append_time);
+                let is_rejected = value.len() > settled.limit;
+                assert_eq!(response.error_code != 0, is_rejected, "{}", settled.change);
+                let has_time = response.log_append_time_ms >= 0;
+                assert!(is_rejected || has_time == settled.has_append_time);
             }
-            if answer.error_code != 0 {
-                assert_eq!(answer.error_code, code(ErrorCode::MessageTooLarge));
+            if response.error_code != 0 {
+                assert_eq!(response.error_code, code(ErrorCode::MessageTooLarge));
                 continue;
             }
-            assert_eq!(answer.base_offset, acknowledged.len() as i64);
+            assert_eq!(response.base_offset, acknowledged.len() as i64);
             acknowledged.push(value);
             if number % AGAIN_EVERY == 0 {
                 let again = send();
-                let is_found = again.error_code == 0 && again.base_offset == answer.base_offset;
+                let is_found = again.error_code == 0 && again.base_offset == response.base_offset;
                 // Whether it is too large is looked at before.
-                let is_refused = again.error_code == code(ErrorCode::MessageTooLarge);
-                assert!(is_found || is_refused, "{again:?}");
+                let is_rejected = again.error_code == code(ErrorCode::MessageTooLarge);
+                assert!(is_found || is_rejected, "{again:?}");
             }
             self.acknowledged_count.fetch_add(1, Ordering::Relaxed);
         }

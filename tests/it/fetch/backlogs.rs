@@ -169,7 +169,7 @@ fn pages_that_are_evicted_during_a_response_are_verified_again() {
         slow.call(0, &ApiVersionsRequest::default());
         let request = fetch_request(FETCH_VERSION, &topic, &[(0, 0)], limit(28 * MIB));
         let sent = slow.send(FETCH_VERSION, &request);
-        eventually("the response begins", || slow.has_answer().then_some(()));
+        eventually("the response begins", || slow.has_response().then_some(()));
         if is_corrupt {
             corrupt(broker, 0, 26 * MIB);
         } else {

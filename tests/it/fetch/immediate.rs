@@ -90,10 +90,10 @@ fn unknown_topics_and_partitions_are_said_to_be_unknown() {
         // A good partition beside bad ones is read all the same.
         let partitions = [(5, 0), (1, 0), (-1, 0)];
         let request = fetch_request(version, &topic, &partitions, options);
-        let answers = partitions_of(wire.call(version, &request));
-        let errors = answers.iter().map(|a| (a.partition_index, a.error_code));
+        let responses = partitions_of(wire.call(version, &request));
+        let errors = responses.iter().map(|a| (a.partition_index, a.error_code));
         assert_eq!(errors.collect::<Vec<_>>(), [(5, 3), (1, 0), (-1, 3)]);
-        assert_eq!(records_of(&answers[1])[0].value, "a");
+        assert_eq!(records_of(&responses[1])[0].value, "a");
     }
 }
 
@@ -165,12 +165,12 @@ fn a_first_batch_larger_than_every_limit_is_returned_whole() {
 }
 
 #[test]
-fn several_partitions_share_the_limit_of_the_answer() {
+fn several_partitions_share_the_limit_of_the_response() {
     share_the_limit(&["shards=4"]);
 }
 
 #[test]
-fn several_partitions_on_disk_share_the_limit_of_the_answer() {
+fn several_partitions_on_disk_share_the_limit_of_the_response() {
     share_the_limit(&["shards=4", "shard.tail.cache.bytes=0"]);
 }
 
@@ -196,14 +196,14 @@ fn share_the_limit(settings: &[&str]) {
     let mut fetches = 0;
     while offsets.iter().any(|&(_, offset)| offset < 4) {
         let request = fetch_request(FETCH_VERSION, &topic, &offsets, options);
-        let answers = partitions_of(wire.call(FETCH_VERSION, &request));
+        let responses = partitions_of(wire.call(FETCH_VERSION, &request));
         let size = |data: &kafka_protocol::messages::fetch_response::PartitionData| {
             data.records.as_ref().map_or(0, bytes::Bytes::len)
         };
-        let total: usize = answers.iter().map(size).sum();
+        let total: usize = responses.iter().map(size).sum();
         assert!(total <= max_bytes as usize, "{total} bytes");
         assert!(total > 0, "nothing, though there is more");
-        for ((partition, offset), data) in offsets.iter_mut().zip(&answers) {
+        for ((partition, offset), data) in offsets.iter_mut().zip(&responses) {
             assert_eq!((data.partition_index, data.error_code), (*partition, 0));
             for record in records_of(data) {
                 let start = format!("{partition} {offset} ");

@@ -148,7 +148,7 @@ fn times_are_found_in_every_segment() {
 }
 
 #[test]
-fn a_partition_that_is_named_twice_is_refused_once() {
+fn a_partition_that_is_named_twice_is_rejected_once() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     create(&mut wire, "t", 2, &[]);
@@ -171,13 +171,13 @@ fn a_partition_that_is_named_twice_is_refused_once() {
     let request = ListOffsetsRequest::default()
         .with_replica_id(CONSUMER)
         .with_topics(vec![topic]);
-    let refused = code(ErrorCode::InvalidRequest);
+    let rejected = code(ErrorCode::InvalidRequest);
     for version in versions(Api::ListOffsets) {
         let response = wire.call(version, &request);
-        let answers = response.topics[0].partitions.iter();
-        let answers: Vec<_> = answers.map(|a| (a.error_code, a.offset)).collect();
-        let expected = [(refused, -1), (0, 0), (refused, -1)];
-        assert_eq!(answers, expected, "version {version}");
+        let responses = response.topics[0].partitions.iter();
+        let responses: Vec<_> = responses.map(|a| (a.error_code, a.offset)).collect();
+        let expected = [(rejected, -1), (0, 0), (rejected, -1)];
+        assert_eq!(responses, expected, "version {version}");
     }
 }
 
@@ -205,8 +205,8 @@ fn readers_of_every_isolation_find_the_same_end() {
                 .with_isolation_level(isolation_level)
                 .with_topics(vec![topic]);
             let response = wire.call(LIST_OFFSETS_VERSION, &request);
-            let answer = &response.topics[0].partitions[0];
-            assert_eq!((answer.error_code, answer.offset), (0, offset));
+            let reply = &response.topics[0].partitions[0];
+            assert_eq!((reply.error_code, reply.offset), (0, offset));
         }
     }
 }
@@ -246,11 +246,11 @@ fn each_partition_has_its_own_answer_or_error() {
         let one = vec![partitions[0].clone()];
         let topics = vec![of("t", partitions.to_vec()), of("no-such-topic", one)];
         let response = wire.call(version, &ListOffsetsRequest::default().with_topics(topics));
-        let answers = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let answers: Vec<_> = answers.map(|a| (a.error_code, a.offset)).collect();
+        let responses = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let responses: Vec<_> = responses.map(|a| (a.error_code, a.offset)).collect();
         let fenced = code(ErrorCode::UnknownLeaderEpoch);
         let third = if version >= 4 { (fenced, -1) } else { (0, 0) };
         let expected = [(0, 0), (35, -1), third, (0, 3), (3, -1), (3, -1)];
-        assert_eq!(answers, expected, "version {version}");
+        assert_eq!(responses, expected, "version {version}");
     }
 }

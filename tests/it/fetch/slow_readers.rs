@@ -89,7 +89,7 @@ fn what_is_not_read(settings: &[&str], batches: usize) {
         .collect();
     // All of them have their first bytes.
     for wire in &mut slow {
-        eventually("an answer begins", || wire.has_answer().then_some(()));
+        eventually("an answer begins", || wire.has_response().then_some(()));
     }
     assert_eq!(values(&mut wire, &topic, 3).len(), batches * BATCH_COUNT);
     works(&mut broker.connect(), "other");
@@ -128,7 +128,7 @@ fn answers_from_memory_pin_little() {
         let request = fetch_request(FETCH_VERSION, &topic, &from, options);
         let mut reader = broker.connect();
         sent.push(reader.send(FETCH_VERSION, &request));
-        eventually("it begins", || reader.has_answer().then_some(()));
+        eventually("it begins", || reader.has_response().then_some(()));
         readers.push(reader);
         if round == 4 {
             before = broker.resident_size();
@@ -178,14 +178,14 @@ fn many_slow_readers_of_large_batches(path: &str) {
     let partitions: Vec<(i32, i64)> = (0..4).map(|partition| (partition, 0)).collect();
     let request = fetch_request(FETCH_VERSION, &topic, &partitions, options);
     let check_answer = |wire: &mut Wire, sent| {
-        let answered = partitions_of(wire.receive(sent)).into_iter().map(|data| {
+        let responded = partitions_of(wire.receive(sent)).into_iter().map(|data| {
             assert_eq!(data.error_code, 0);
             let records = records_of(&data);
             let wanted = value(data.partition_index);
             assert!(records.iter().all(|record| record.value == wanted));
             records.len()
         });
-        answered.sum::<usize>()
+        responded.sum::<usize>()
     };
     let before = broker.resident_size();
     let mut slow: Vec<(Wire, Sent<FetchRequest>)> = Vec::new();
@@ -195,7 +195,7 @@ fn many_slow_readers_of_large_batches(path: &str) {
         slow.push((reader, sent));
     }
     for (reader, _) in &mut slow {
-        eventually("an answer begins", || reader.has_answer().then_some(()));
+        eventually("an answer begins", || reader.has_response().then_some(()));
     }
     // Who reads is served.
     let sent = wire.send(FETCH_VERSION, &request);
@@ -234,7 +234,7 @@ fn records_that_are_deleted_before_they_are_sent_end_the_connection() {
     fill(&mut wire, &topic, 5);
     let mut slow = broker.connect();
     let sent = ask_for_all(&mut slow, &topic);
-    eventually("it begins", || slow.has_answer().then_some(()));
+    eventually("it begins", || slow.has_response().then_some(()));
     assert_eq!(delete(&mut wire, DELETE_VERSION, &topic), 0);
     // What follows was promised and cannot be had.
     assert_eq!(slow.read(), Outcome::Closed);

@@ -59,7 +59,7 @@ fn an_append_through_another_connection_wakes_a_fetch() {
                 .map(|reader| send_waiting(reader, version, &topic, &[(partition, before)], 1));
             let_it_wait(&mut writer, &topic);
             for reader in &mut readers {
-                assert!(!reader.has_answer(), "there was nothing to answer");
+                assert!(!reader.has_response(), "there was nothing to answer");
             }
             let value = format!("{partition} {before}");
             let offset = produce(&mut writer, &topic, partition, &batch(&[&value]));
@@ -126,7 +126,7 @@ fn min_bytes_are_added_up_over_partitions_and_appends() {
     for index in 0..count {
         let_it_wait(&mut writer, &topic);
         assert!(
-            !reader.has_answer(),
+            !reader.has_response(),
             "answered with {index} of {count} batches"
         );
         produce(&mut writer, &topic, index % 4, &one);
@@ -135,7 +135,7 @@ fn min_bytes_are_added_up_over_partitions_and_appends() {
 }
 
 #[test]
-fn a_fetch_that_waits_in_vain_is_answered_with_what_there_is() {
+fn a_fetch_that_waits_in_vain_gets_what_there_is() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 2, &[]);
@@ -182,8 +182,11 @@ fn deleting_its_topic_ends_the_wait_of_a_fetch() {
             .with_topics(vec![state]);
         assert_eq!(other.call(6, &request).responses[0].error_code, 0);
         for (reader, sent) in readers.iter_mut().zip(sent) {
-            let answers = partitions_of(reader.receive(sent));
-            let errors: Vec<i16> = answers.iter().map(|answer| answer.error_code).collect();
+            let responses = partitions_of(reader.receive(sent));
+            let errors: Vec<i16> = responses
+                .iter()
+                .map(|response| response.error_code)
+                .collect();
             // Each of them makes a client ask for the metadata.
             let told = errors.iter().any(|error| [3, 6, 100].contains(error));
             assert!(told, "version {version}: {errors:?}");
@@ -227,7 +230,7 @@ fn on_both_shards(topic: &Topic) -> [i32; 2] {
 }
 
 #[test]
-fn who_is_behind_does_not_wait_for_more_than_an_answer_can_hold() {
+fn who_is_behind_does_not_wait_for_more_than_a_response_can_hold() {
     const CACHE: &str = "shard.tail.cache.bytes=16777216";
     const NO_CACHE: &str = "shard.tail.cache.bytes=65536";
     // Bytes wanted, allowed of a partition, allowed in all.
@@ -270,7 +273,7 @@ fn who_has_read_a_log_from_disk_waits_for_more() {
     fill(&mut writer, &topic, 0, 1);
     let sent = send_waiting(&mut reader, FETCH_VERSION, &topic, &[(0, 0)], 500_000);
     let_it_wait(&mut writer, &topic);
-    assert!(!reader.has_answer(), "there was not enough");
+    assert!(!reader.has_response(), "there was not enough");
     fill(&mut writer, &topic, 0, 1);
     assert_eq!(all_values(&mut reader, sent).len(), 2);
 }

@@ -255,7 +255,7 @@ fn stalled_fetch(broker: &TestBroker) -> (Topic, Wire, impl FnOnce(&mut Wire) + 
     let mut slow = broker.connect();
     let request = fetch_request(FETCH_VERSION, &topic, &partitions, options);
     let sent = slow.send(FETCH_VERSION, &request);
-    eventually("the response begins", || slow.has_answer().then_some(()));
+    eventually("the response begins", || slow.has_response().then_some(()));
     let check = move |slow: &mut Wire| {
         let partitions = partitions_of(slow.receive(sent));
         assert_eq!(partitions.len(), 16);

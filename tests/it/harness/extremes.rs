@@ -32,7 +32,7 @@ pub(crate) struct Subject {
 
 /// Which fields of a body have extreme values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Spoilt {
+pub(crate) enum ExtremeFields {
     /// None.
     Nothing,
     /// The field `site`, in the order of the wire, has the value number `choice` of its extremes.
@@ -48,9 +48,9 @@ pub(crate) struct Body {
 }
 
 /// The body of a request of `row` in `version`.
-pub(crate) fn body(row: &ApiSpec, version: i16, subject: &Subject, spoilt: Spoilt) -> Body {
+pub(crate) fn body(row: &ApiSpec, version: i16, subject: &Subject, spoilt: ExtremeFields) -> Body {
     let seed = match spoilt {
-        Spoilt::Some { seed } => seed,
+        ExtremeFields::Some { seed } => seed,
         _ => 0,
     };
     let mut writer = Writer {
@@ -91,7 +91,7 @@ struct Writer<'s> {
     version: i16,
     flexible: bool,
     subject: &'s Subject,
-    spoilt: Spoilt,
+    spoilt: ExtremeFields,
     random: Random,
     /// Long arrays in long arrays would be too much for a frame.
     long_arrays_left: usize,
@@ -108,8 +108,8 @@ impl Writer<'_> {
         let here = self.body.choice_counts.len();
         self.body.choice_counts.push(count);
         match self.spoilt {
-            Spoilt::One { site, choice } => (site == here).then_some(choice),
-            Spoilt::Some { .. } if count > 0 && self.random.below(RANDOM_SHARE) == 0 => {
+            ExtremeFields::One { site, choice } => (site == here).then_some(choice),
+            ExtremeFields::Some { .. } if count > 0 && self.random.below(RANDOM_SHARE) == 0 => {
                 Some(self.random.below(count as u64) as usize)
             }
             _ => None,
@@ -268,12 +268,12 @@ impl Writer<'_> {
 
     fn records(&mut self, nullable: bool) {
         let kind = self.length_kind(Kind::Bytes);
-        let spoilt = spoilt_batches();
+        let corrupted = corrupt_batches();
         let lies = lies(kind, nullable);
-        match self.choose(spoilt.len() + 1 + lies.len()) {
-            Some(choice) if choice < spoilt.len() => self.sized(kind, &spoilt[choice]),
-            Some(choice) if choice == spoilt.len() => self.put(&length(kind, None)),
-            Some(choice) => self.put(&lies[choice - spoilt.len() - 1]),
+        match self.choose(corrupted.len() + 1 + lies.len()) {
+            Some(choice) if choice < corrupted.len() => self.sized(kind, &corrupted[choice]),
+            Some(choice) if choice == corrupted.len() => self.put(&length(kind, None)),
+            Some(choice) => self.put(&lies[choice - corrupted.len() - 1]),
             None => self.sized(kind, &batch(&["sound"])),
         }
     }
@@ -339,12 +339,12 @@ const HEADER_FIELDS: [(usize, usize); 12] = [
 ];
 
 /// Bytes of records at the end of a batch that are spoilt one by one.
-const SPOILT_TAIL_SIZE: usize = 20;
+const CORRUPT_TAIL_SIZE: usize = 20;
 
 /// Batches with each field of the header at its extremes, under a true CRC; cut ones; garbage.
-fn spoilt_batches() -> Vec<Bytes> {
+fn corrupt_batches() -> Vec<Bytes> {
     let sound = batch(&["one", "two"]);
-    let mut spoilt = vec![
+    let mut corrupted = vec![
         Bytes::new(),
         Bytes::from(vec![0xff; 100]),
         Bytes::from(vec![0; 100]),
@@ -356,15 +356,15 @@ fn spoilt_batches() -> Vec<Bytes> {
         let last = |value: i64| value.to_be_bytes()[8 - size..].to_vec();
         let shift = 64 - 8 * size as u32;
         for value in [i64::MAX >> shift, i64::MIN >> shift, -1, 0, 1].map(last) {
-            spoilt.push(changed(&sound, |bytes| {
+            corrupted.push(changed(&sound, |bytes| {
                 bytes[position..position + size].copy_from_slice(&value);
             }));
         }
     }
-    for position in sound.len() - SPOILT_TAIL_SIZE..sound.len() {
-        spoilt.push(changed(&sound, |bytes| bytes[position] ^= 0xff));
+    for position in sound.len() - CORRUPT_TAIL_SIZE..sound.len() {
+        corrupted.push(changed(&sound, |bytes| bytes[position] ^= 0xff));
     }
-    spoilt
+    corrupted
 }
 
 fn lies(kind: LengthKind, nullable: bool) -> Vec<Vec<u8>> {

@@ -149,10 +149,10 @@ pub(crate) fn produce_in(
 
 /// Produces with acks=all what must be accepted; the base offset.
 pub(crate) fn produce(wire: &mut Wire, topic: &Topic, partition: i32, records: &Bytes) -> i64 {
-    let answer = produce_in(wire, PRODUCE_VERSION, ACKS_ALL, topic, partition, records);
-    let message = &answer.error_message;
-    assert_eq!(answer.error_code, 0, "{} {message:?}", topic.name);
-    answer.base_offset
+    let response = produce_in(wire, PRODUCE_VERSION, ACKS_ALL, topic, partition, records);
+    let message = &response.error_message;
+    assert_eq!(response.error_code, 0, "{} {message:?}", topic.name);
+    response.base_offset
 }
 
 /// What a fetch asks for besides partitions; the default answers at once.

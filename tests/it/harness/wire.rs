@@ -163,7 +163,7 @@ impl Wire {
     }
 
     /// Whether an answer, or the end, is there to be read at once.
-    pub(crate) fn has_answer(&mut self) -> bool {
+    pub(crate) fn has_response(&mut self) -> bool {
         self.stream.set_nonblocking(true).unwrap();
         let peeked = self.stream.peek(&mut [0]);
         self.stream.set_nonblocking(false).unwrap();
@@ -171,7 +171,7 @@ impl Wire {
     }
 
     /// Whether an answer, or the end, comes within a while.
-    pub(crate) fn answers_within(&mut self, patience: Duration) -> bool {
+    pub(crate) fn responds_within(&mut self, patience: Duration) -> bool {
         self.stream.set_read_timeout(Some(patience)).unwrap();
         // The kernel does not restart an interrupted read that has a timeout.
         let peeked = loop {

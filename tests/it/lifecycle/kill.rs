@@ -70,7 +70,7 @@ impl Client {
     }
 
     /// Keeps requests in flight for all partitions until the broker is gone.
-    fn run(&mut self, mut wire: Wire, answered: &AtomicUsize) {
+    fn run(&mut self, mut wire: Wire, responded: &AtomicUsize) {
         let mut in_flight = VecDeque::new();
         for _ in 0..IN_FLIGHT {
             for partition in 0..PARTITIONS {
@@ -78,15 +78,15 @@ impl Client {
             }
         }
         while let Some((partition, sent)) = in_flight.pop_front() {
-            let Some(answer) = wire.try_receive(sent) else {
+            let Some(response) = wire.try_receive(sent) else {
                 return;
             };
-            let answer = &answer.responses[0].partition_responses[0];
-            assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+            let response = &response.responses[0].partition_responses[0];
+            assert_eq!(response.error_code, 0, "{:?}", response.error_message);
             self.written[partition]
                 .acknowledged
-                .push(answer.base_offset);
-            answered.fetch_add(1, Ordering::Relaxed);
+                .push(response.base_offset);
+            responded.fetch_add(1, Ordering::Relaxed);
             in_flight.push_back((partition, self.send(&mut wire, partition)));
         }
     }
@@ -129,14 +129,14 @@ fn kill_9_under_pipelined_idempotent_producers() {
     let clients = (0..CLIENTS).map(|number| Client::new(&mut wire, number));
     let mut clients: Vec<_> = clients.collect();
     for driver in ["io.driver=epoll", "io.driver=auto"] {
-        let answered = AtomicUsize::new(0);
+        let responded = AtomicUsize::new(0);
         std::thread::scope(|scope| {
             for client in &mut clients {
-                let (wire, answered) = (broker.connect(), &answered);
-                scope.spawn(move || client.run(wire, answered));
+                let (wire, responded) = (broker.connect(), &responded);
+                scope.spawn(move || client.run(wire, responded));
             }
             eventually("load", || {
-                (answered.load(Ordering::Relaxed) >= ACKNOWLEDGED_MIN).then_some(())
+                (responded.load(Ordering::Relaxed) >= ACKNOWLEDGED_MIN).then_some(())
             });
             broker.kill();
         });

@@ -199,7 +199,7 @@ fn directories_that_the_metadata_does_not_know_are_put_aside() {
 
 /// Nothing is cut below the recovery point, and the other partitions are served.
 #[test]
-fn damage_takes_one_partition_offline() {
+fn corruption_takes_one_partition_offline() {
     let mut broker = TestBroker::start(&[]);
     let topic = create(&mut broker.connect(), "t", 2, &[]);
     for partition in 0..2 {
@@ -217,8 +217,8 @@ fn damage_takes_one_partition_offline() {
     broker.start_again(&[]);
     let mut wire = broker.connect();
     assert_eq!(values(&mut wire, &topic, 1), ["a", "b"]);
-    let refused = fetch_in(&mut wire, 13, &topic, (0, 0), FetchOptions::default());
-    assert_eq!(refused.error_code, code(ErrorCode::KafkaStorageError));
+    let rejected = fetch_in(&mut wire, 13, &topic, (0, 0), FetchOptions::default());
+    assert_eq!(rejected.error_code, code(ErrorCode::KafkaStorageError));
     assert_eq!(std::fs::read(&segment).unwrap().len(), whole.len() - 10);
 }
 
@@ -336,7 +336,7 @@ fn a_start_tells_of_a_directory_that_was_renamed_and_its_records_can_be_had_back
 
 /// A broker that began in the middle of its metadata would not know its topics, and serve.
 #[test]
-fn metadata_that_begins_in_the_middle_is_refused() {
+fn metadata_that_begins_in_the_middle_is_rejected() {
     let directory = copy_of(Path::new(FORMAT_1));
     let metadata = directory.path().join("__cluster_metadata-0");
     std::fs::remove_file(metadata.join("ringlog-checkpoint")).unwrap();
@@ -347,7 +347,7 @@ fn metadata_that_begins_in_the_middle_is_refused() {
 }
 
 /// Flips a bit in the last place where the metadata log has this text.
-fn damage_metadata(directory: &Path, text: &str) {
+fn corrupt_metadata(directory: &Path, text: &str) {
     let segment = directory.join("__cluster_metadata-0/00000000000000000000.log");
     let mut bytes = std::fs::read(&segment).unwrap();
     let mut places = bytes.windows(text.len());
@@ -366,7 +366,7 @@ fn a_topic_that_damage_has_taken_from_the_metadata_keeps_its_records() {
     let topic = create(&mut broker.connect(), "events", 1, &[]);
     produce(&mut broker.connect(), &topic, 0, &batch(&["a", "b"]));
     broker.kill();
-    damage_metadata(directory.path(), "events");
+    corrupt_metadata(directory.path(), "events");
     for _ in 0..2 {
         let failed = start_in_vain(directory.path(), &[], || Ok(()));
         failed.check(&["events-0", "__cluster_metadata-0", "events-0-stray"]);
@@ -388,19 +388,19 @@ fn a_topic_that_damage_has_taken_from_the_metadata_keeps_its_records() {
 
 /// Each change is durable before the next one is written, so that only the last can be torn.
 #[test]
-fn damage_that_other_changes_of_the_metadata_follow_is_no_torn_end() {
+fn corruption_that_other_changes_of_the_metadata_follow_is_no_torn_end() {
     let directory = directory();
     let mut broker = BrokerProcess::start(directory.path(), &[]);
     create(&mut broker.connect(), "first", 1, &[]);
     create(&mut broker.connect(), "second", 1, &[]);
     broker.kill();
-    damage_metadata(directory.path(), "first");
+    corrupt_metadata(directory.path(), "first");
     let failed = start_in_vain(directory.path(), &[], || Ok(()));
     failed.check(&["__cluster_metadata-0", "restore"]);
 }
 
 /// The epoch in which clients are told that the only partition is led.
-fn told_epoch(wire: &mut Wire) -> i32 {
+fn reported_epoch(wire: &mut Wire) -> i32 {
     let request = MetadataRequest::default().with_topics(None);
     wire.call(12, &request).topics[0].partitions[0].leader_epoch
 }
@@ -442,7 +442,7 @@ fn is_safe_with_old_metadata(write: fn(&mut Wire, &Topic, &str)) {
     let mut wire = broker.connect();
     assert_eq!(values(&mut wire, &topic, 0), ["a", "b", "c", "d"]);
     // Who goes by the metadata is served.
-    let told = told_epoch(&mut wire);
+    let told = reported_epoch(&mut wire);
     let options = FetchOptions {
         current_leader_epoch: told,
         ..FetchOptions::default()
@@ -495,7 +495,7 @@ fn idle_partitions_are_led_in_later_epochs_than_clients_know_with_an_old_copy_of
     let metadata = directory.path().join("__cluster_metadata-0");
     let mut broker = BrokerProcess::start(directory.path(), &[]);
     let topic = create(&mut broker.connect(), "t", 1, &[]);
-    let mut known = told_epoch(&mut broker.connect());
+    let mut known = reported_epoch(&mut broker.connect());
     broker.kill();
     let old = copy_of(&metadata);
     for life in 0..8 {
@@ -504,7 +504,7 @@ fn idle_partitions_are_led_in_later_epochs_than_clients_know_with_an_old_copy_of
         }
         broker = BrokerProcess::start(directory.path(), &[]);
         let mut wire = broker.connect();
-        let told = told_epoch(&mut wire);
+        let told = reported_epoch(&mut wire);
         assert!(told > known, "life {life}: {told} after {known}");
         known = told;
         let options = FetchOptions {

@@ -45,12 +45,12 @@ fn load(
             continue;
         }
         let (partition, value, oldest) = sent.pop_front().expect("some are in flight");
-        let Some(answer) = wire.try_receive(oldest) else {
+        let Some(response) = wire.try_receive(oldest) else {
             return acknowledged;
         };
-        let answer = &answer.responses[0].partition_responses[0];
-        if answer.error_code == 0 {
-            acknowledged.push((partition, answer.base_offset, value));
+        let response = &response.responses[0].partition_responses[0];
+        if response.error_code == 0 {
+            acknowledged.push((partition, response.base_offset, value));
             count.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -114,8 +114,8 @@ fn a_stop_answers_waiting_clients_and_closes_idle_ones() {
     broker.stop();
     assert_eq!(idle.read(), Outcome::Closed);
     // Answered with what there is.
-    let answers = partitions_of(waiting.receive(sent));
-    assert_eq!((answers.len(), answers[0].error_code), (1, 0));
+    let responses = partitions_of(waiting.receive(sent));
+    assert_eq!((responses.len(), responses[0].error_code), (1, 0));
     assert_eq!(waiting.read(), Outcome::Closed);
 }
 
@@ -147,7 +147,7 @@ fn a_second_signal_ends_the_process_at_once_and_loses_nothing() {
     };
     let request = fetch_request(FETCH_VERSION, &topic, &[(0, 0)], options);
     let _unread = wire.send(FETCH_VERSION, &request);
-    eventually("an answer begins", || wire.has_answer().then_some(()));
+    eventually("an answer begins", || wire.has_response().then_some(()));
     // Those that follow the first at once do not count.
     eventually("a signal ends it", || {
         broker.signal(Signal::SIGTERM);

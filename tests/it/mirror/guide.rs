@@ -40,12 +40,12 @@ impl Section {
 
     /// Runs the next command, answers yes if it asks, and returns all that it prints.
     fn run(&mut self, expected: &str) -> String {
-        let (answer, mut writer) = std::io::pipe().unwrap();
+        let (response, mut writer) = std::io::pipe().unwrap();
         std::io::Write::write_all(&mut writer, b"y\n").unwrap();
         let arguments = self.commands.next().unwrap();
         let output = ringlog()
             .args(arguments.split_whitespace())
-            .stdin(answer)
+            .stdin(response)
             .output();
         let ran = Ran::from(output.unwrap());
         let text = ran.stderr.clone() + &ran.done();

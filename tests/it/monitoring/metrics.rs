@@ -22,11 +22,11 @@ pub(crate) fn talk(address: SocketAddr, request: &[u8]) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("the page is served");
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
     stream.write_all(request).unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // A refusal may be followed by a reset, as the rest of the request is not read.
-    let _ = stream.read_to_end(&mut answer);
-    let answer = String::from_utf8(answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
+    let _ = stream.read_to_end(&mut response);
+    let response = String::from_utf8(response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     (head.to_owned(), body.to_owned())
 }
 
@@ -174,7 +174,7 @@ fn the_state_is_json() {
 }
 
 #[test]
-fn what_is_no_request_for_a_page_is_refused() {
+fn what_is_no_request_for_a_page_is_rejected() {
     let broker = TestBroker::start(&[]);
     let pages = pages_of(&broker);
     let long = format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(9000));

@@ -179,7 +179,7 @@ fn a_request_to_a_paused_broker_counts_from_its_arrival() {
     let (_on_shard_0, mut wire) = (broker.connect(), broker.connect());
     let topic = create(&mut wire, "t", 1, &[]);
     // The connection's shard usually stops its timer meanwhile. The result is the same either way.
-    assert!(!wire.answers_within(Duration::from_millis(500)));
+    assert!(!wire.responds_within(Duration::from_millis(500)));
     broker.signal(Signal::SIGSTOP);
     waitpid(
         Pid::from_raw(broker.pid() as i32),
@@ -190,7 +190,7 @@ fn a_request_to_a_paused_broker_counts_from_its_arrival() {
         13,
         &produce_request(13, ACKS_ALL, &topic, 0, Some(batch(&["a"]))),
     );
-    assert!(!wire.answers_within(Duration::from_secs(1)));
+    assert!(!wire.responds_within(Duration::from_secs(1)));
     broker.signal(Signal::SIGCONT);
     wire.receive(sent);
     let client = ProfileClient::new(&pages.to_string()).unwrap();

@@ -68,10 +68,10 @@ fn a_version_from_the_future_is_answered_in_version_0_with_one_entry() {
         for field in [code(ErrorCode::UnsupportedVersion), 0, 1, 18, 0, 5] {
             expected.extend_from_slice(&field.to_be_bytes());
         }
-        let Outcome::Frame(answer) = wire.read() else {
+        let Outcome::Frame(response) = wire.read() else {
             panic!("version {version}: the connection was closed");
         };
-        assert_eq!(answer[..], expected[..], "version {version}");
+        assert_eq!(response[..], expected[..], "version {version}");
         // The client goes on in the same connection with what it was told.
         assert_eq!(ask(&mut wire, 4).error_code, 0);
     }

@@ -54,7 +54,7 @@ fn every_length_that_lies_closes_the_connection() {
 }
 
 #[test]
-fn requests_before_a_bad_one_are_answered() {
+fn requests_before_a_bad_one_get_responses() {
     let victim = Victim::start();
     let row = &APIS[3];
     let good = row.key.raw_request_frame(12, 1, &[0, 0, 0, 0]);
@@ -71,7 +71,7 @@ fn requests_before_a_bad_one_are_answered() {
 }
 
 #[test]
-fn decompression_bombs_are_refused() {
+fn decompression_bombs_are_rejected() {
     let victim = Victim::start();
     let mut wire = victim.broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
@@ -86,7 +86,7 @@ fn decompression_bombs_are_refused() {
         bomb.append(NO_TIMESTAMP, None, Some(&zeros), &[]);
         let bomb = bomb.close();
         assert!(bomb.len() < 1_000_000, "{codec:?}: {} bytes", bomb.len());
-        let answer = produce_in(&mut wire, 13, ACKS_ALL, &topic, 0, &bomb);
+        let response = produce_in(&mut wire, 13, ACKS_ALL, &topic, 0, &bomb);
         let expected = [
             ErrorCode::MessageTooLarge,
             ErrorCode::InvalidRecord,
@@ -94,9 +94,9 @@ fn decompression_bombs_are_refused() {
         ];
         let expected = expected.map(code);
         assert!(
-            expected.contains(&answer.error_code),
+            expected.contains(&response.error_code),
             "{codec:?}: {}",
-            answer.error_code
+            response.error_code
         );
     }
     assert_eq!(end_offset(&mut wire, &topic, 0), 0);

@@ -140,11 +140,11 @@ fn bytes_behind_a_body_are_ignored() {
     let size = i32::try_from(frame.len()).unwrap();
     for _ in 0..3 {
         wire.write(&[&size.to_be_bytes()[..], &frame].concat());
-        let Outcome::Frame(answer) = wire.read() else {
+        let Outcome::Frame(reply) = wire.read() else {
             panic!("closed");
         };
-        assert_eq!(answer[..4], 3i32.to_be_bytes());
-        let response = decode_response::<MetadataRequest>(13, answer).unwrap();
+        assert_eq!(reply[..4], 3i32.to_be_bytes());
+        let response = decode_response::<MetadataRequest>(13, reply).unwrap();
         assert_eq!(response.topics.len(), 1);
     }
     // For every API.
@@ -154,8 +154,8 @@ fn bytes_behind_a_body_are_ignored() {
             body.extend_from_slice(&[0xff; 9]);
             let frame = row.key.raw_request_frame(version, 8, &body);
             let outcome = victim.send_and_stay(&frame);
-            let is_answered = matches!(&outcome, Outcome::Frame(f) if f[..4] == [0, 0, 0, 8]);
-            assert!(is_answered, "{} v{version}: {outcome:?}", row.name);
+            let has_response = matches!(&outcome, Outcome::Frame(f) if f[..4] == [0, 0, 0, 8]);
+            assert!(has_response, "{} v{version}: {outcome:?}", row.name);
         }
     }
     victim.unharmed();
@@ -177,8 +177,8 @@ fn tagged_fields_that_nobody_knows_are_skipped() {
             let body = row.sample(Direction::Request, version, fill).body;
             let frame = row.key.raw_request_frame(version, 8, &body);
             let outcome = victim.send_and_stay(&frame);
-            let is_answered = matches!(&outcome, Outcome::Frame(f) if f[..4] == [0, 0, 0, 8]);
-            assert!(is_answered, "{} v{version}: {outcome:?}", row.name);
+            let has_response = matches!(&outcome, Outcome::Frame(f) if f[..4] == [0, 0, 0, 8]);
+            assert!(has_response, "{} v{version}: {outcome:?}", row.name);
         }
     }
     // In the header too.

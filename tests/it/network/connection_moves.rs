@@ -178,7 +178,7 @@ fn a_throttled_connection_stays_paused_on_its_new_shard() {
         (total(&broker, MOVES, &[]) == before + 1.0).then_some(())
     });
     let _unread = alice.send(0, &ApiVersionsRequest::default());
-    assert!(!alice.answers_within(Duration::from_millis(300)));
+    assert!(!alice.responds_within(Duration::from_millis(300)));
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn one_more_than_max_connections_waits_until_one_has_gone() {
     let mut waiting = broker.connect();
     let sent = waiting.send(0, &ApiVersionsRequest::default());
     assert!(wires.iter_mut().all(answers), "others were harmed");
-    assert!(!waiting.has_answer(), "a fourth was served");
+    assert!(!waiting.has_response(), "a fourth was served");
     let [gone, ..] = wires;
     drop(gone);
     assert!(waiting.try_receive(sent).is_some());
@@ -60,11 +60,11 @@ fn one_more_than_an_address_may_have_is_closed_at_once() {
         ([127, 0, 0, 7], 1),
         ([127, 0, 0, 1], 3),
     ] {
-        let refused_before = refused();
+        let rejected_before = refused();
         let mut wires: Vec<Wire> = (0..count).map(|_| from(host)).collect();
         assert!(wires.iter_mut().all(answers));
         assert_eq!(from(host).read(), Outcome::Closed, "{host:?}");
-        assert_eq!(refused(), refused_before.map(|count| count + 1.0));
+        assert_eq!(refused(), rejected_before.map(|count| count + 1.0));
         assert!(wires.iter_mut().all(answers), "others were harmed");
         drop(wires);
         eventually("a place", || answers(&mut from(host)).then_some(()));
@@ -112,7 +112,7 @@ fn descriptors_that_run_out_are_survived() {
     }
     works(&mut bystander, "meanwhile");
     let waiting = crowd.last_mut().expect("there is a crowd");
-    assert!(!waiting.has_answer(), "connections have all descriptors");
+    assert!(!waiting.has_response(), "connections have all descriptors");
     drop(crowd);
     drop(sent);
     eventually("newcomers are served", || {
@@ -199,8 +199,8 @@ fn idle_connections_are_closed_and_waiting_ones_are_not() {
     let sent = waiting.send(FETCH_VERSION, &request);
     assert_eq!(idle.read(), Outcome::Closed);
     produce(&mut broker.connect(), &topic, 0, &batch(&["x"]));
-    let answers = partitions_of(waiting.receive(sent));
-    assert_eq!(records_of(&answers[0])[0].value, "x");
+    let responses = partitions_of(waiting.receive(sent));
+    assert_eq!(records_of(&responses[0])[0].value, "x");
 }
 
 #[test]

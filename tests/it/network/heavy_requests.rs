@@ -110,9 +110,12 @@ fn produce_beside_a_rejected_batch(value_size: usize, cache: &str) {
     wire.call(PRODUCE_VERSION, &request);
     let before = broker.peak_resident_size();
     for _ in 0..REQUEST_COUNT {
-        let answer = wire.call(PRODUCE_VERSION, &request);
-        let answers = &answer.responses[0].partition_responses;
-        let codes: Vec<i16> = answers.iter().map(|answer| answer.error_code).collect();
+        let response = wire.call(PRODUCE_VERSION, &request);
+        let responses = &response.responses[0].partition_responses;
+        let codes: Vec<i16> = responses
+            .iter()
+            .map(|response| response.error_code)
+            .collect();
         assert_eq!(codes, [0, 3]);
     }
     let grown = broker.peak_resident_size() - before;
@@ -156,7 +159,7 @@ fn requests_that_wait_are_counted_as_large_as_they_are_in_memory() {
 }
 
 #[test]
-fn a_request_that_has_no_room_when_it_is_decoded_is_refused() {
+fn a_request_that_has_no_room_when_it_is_decoded_is_rejected() {
     let directory = directory();
     let broker = BrokerProcess::start(directory.path(), &[]);
     let mut wire = broker.connect();
@@ -178,7 +181,7 @@ fn many_keys(count: usize) -> FindCoordinatorRequest {
 }
 
 /// So many connections ask for more than there is memory for, and read nothing.
-fn check_refused<R: Request>(version: i16, request: &R, connection_count: usize) {
+fn check_rejected<R: Request>(version: i16, request: &R, connection_count: usize) {
     const GROWTH_MAX: usize = 64 * MIB;
     let directory = directory();
     let broker = BrokerProcess::start(directory.path(), &[]);
@@ -189,7 +192,7 @@ fn check_refused<R: Request>(version: i16, request: &R, connection_count: usize)
         send_often(wire, version, request, 1);
     }
     // An answer, or the end.
-    assert!(wires.iter_mut().all(|wire| wire.answers_within(DEADLINE)));
+    assert!(wires.iter_mut().all(|wire| wire.responds_within(DEADLINE)));
     let grown = broker.peak_resident_size() - before;
     assert!(grown < GROWTH_MAX, "{grown} bytes more than before");
     assert!(wires.iter_mut().all(|wire| wire.read() == Outcome::Closed));
@@ -197,20 +200,20 @@ fn check_refused<R: Request>(version: i16, request: &R, connection_count: usize)
 }
 
 #[test]
-fn the_producers_of_two_million_partitions_are_refused() {
-    check_refused(PRODUCERS_VERSION, &many_partitions(2_000_000), 1);
+fn the_producers_of_two_million_partitions_are_rejected() {
+    check_rejected(PRODUCERS_VERSION, &many_partitions(2_000_000), 1);
 }
 
 #[test]
-fn the_coordinators_of_half_a_million_groups_are_refused() {
-    check_refused(COORDINATOR_VERSION, &many_keys(450_000), 8);
+fn the_coordinators_of_half_a_million_groups_are_rejected() {
+    check_rejected(COORDINATOR_VERSION, &many_keys(450_000), 8);
 }
 
 #[test]
-fn the_settings_of_a_hundred_thousand_resources_are_refused() {
+fn the_settings_of_a_hundred_thousand_resources_are_rejected() {
     let resource = DescribeConfigsResource::default().with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource; 150_000]);
-    check_refused(DESCRIBE_VERSION, &request, 8);
+    check_rejected(DESCRIBE_VERSION, &request, 8);
 }
 
 #[test]

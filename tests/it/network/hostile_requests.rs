@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ringlog_base::protocol::{APIS, Api, ApiSpec};
 
 use crate::broker::directory;
-use crate::extremes::{Body, Random, Spoilt, Subject, body};
+use crate::extremes::{Body, ExtremeFields, Random, Subject, body};
 use crate::groups::waiting_members::wait_for_coordinator;
 use crate::process::BrokerProcess;
 use crate::topics::{create, works};
@@ -33,7 +33,7 @@ const PATIENCE: Duration = Duration::from_millis(20);
 struct Case {
     row: &'static ApiSpec,
     version: i16,
-    spoilt: Spoilt,
+    spoilt: ExtremeFields,
     /// Bytes of the body that are sent.
     cut: Option<usize>,
 }
@@ -67,11 +67,11 @@ fn all_cases(subject: &Subject) -> Vec<Case> {
             let Body {
                 bytes,
                 choice_counts,
-            } = body(row, version, subject, Spoilt::Nothing);
-            cases.push(case(Spoilt::Nothing, None));
-            cases.extend((0..bytes.len()).map(|cut| case(Spoilt::Nothing, Some(cut))));
+            } = body(row, version, subject, ExtremeFields::Nothing);
+            cases.push(case(ExtremeFields::Nothing, None));
+            cases.extend((0..bytes.len()).map(|cut| case(ExtremeFields::Nothing, Some(cut))));
             for (site, &count) in choice_counts.iter().enumerate() {
-                let choices = (0..count).map(|choice| Spoilt::One { site, choice });
+                let choices = (0..count).map(|choice| ExtremeFields::One { site, choice });
                 cases.extend(choices.map(|spoilt| case(spoilt, None)));
             }
         }
@@ -86,7 +86,7 @@ fn random_case(random: &mut Random) -> Case {
     Case {
         row,
         version: versions[random.below(versions.len() as u64) as usize],
-        spoilt: Spoilt::Some {
+        spoilt: ExtremeFields::Some {
             seed: random.next(),
         },
         cut: None,
@@ -131,15 +131,15 @@ impl Attacker<'_> {
             case.row.key,
             Api::Fetch | Api::Produce | Api::JoinGroup | Api::SyncGroup
         );
-        if may_wait && !wire.answers_within(PATIENCE) {
+        if may_wait && !wire.responds_within(PATIENCE) {
             // The connection goes while the request waits.
             self.tally.unanswered += 1;
             return;
         }
         match wire.read() {
             Outcome::Closed => self.tally.closed += 1,
-            Outcome::Frame(answer) => {
-                well_formed(case, &answer);
+            Outcome::Frame(response) => {
+                well_formed(case, &response);
                 self.tally.answered += 1;
                 self.wire = Some(wire);
             }
@@ -147,13 +147,13 @@ impl Attacker<'_> {
     }
 }
 
-fn well_formed(case: &Case, answer: &Bytes) {
-    assert_eq!(answer[..4], [0, 0, 0, 1], "{case:?}: the correlation id");
+fn well_formed(case: &Case, response: &Bytes) {
+    assert_eq!(response[..4], [0, 0, 0, 1], "{case:?}: the correlation id");
     let header = 4 + usize::from(case.row.response_header_version(case.version) == 1);
     let checked = case
         .row
         .key
-        .check_response(case.version, answer.slice(header..));
+        .check_response(case.version, response.slice(header..));
     if let Err(error) = checked {
         panic!("{case:?}: the answer is malformed: {error}");
     }

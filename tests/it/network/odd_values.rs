@@ -77,8 +77,8 @@ fn a_producer_without_time_is_acknowledged_when_its_record_is_durable() {
         let request = produce_request(PRODUCE_VERSION, ACKS_ALL, &topic, 0, records.clone())
             .with_timeout_ms(timeout_ms);
         let response = wire.call(PRODUCE_VERSION, &request);
-        let answer = &response.responses[0].partition_responses[0];
-        assert_eq!((answer.error_code, answer.base_offset), (0, offset));
+        let reply = &response.responses[0].partition_responses[0];
+        assert_eq!((reply.error_code, reply.base_offset), (0, offset));
     }
 }
 
@@ -96,20 +96,20 @@ fn fetch(
 }
 
 #[test]
-fn a_reader_is_refused_at_once() {
+fn a_reader_is_rejected_at_once() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
     produce(&mut wire, &topic, 0, &batch(&["value"]));
-    let refused = code(InvalidRequest);
+    let rejected = code(InvalidRequest);
     let size_below_0 = fetch(&mut wire, &topic, |request| request.max_bytes = -1);
-    assert_eq!(size_below_0.error_code, refused);
+    assert_eq!(size_below_0.error_code, rejected);
     let isolation = fetch(&mut wire, &topic, |request| request.isolation_level = 2);
-    assert_eq!(isolation.error_code, refused);
+    assert_eq!(isolation.error_code, rejected);
     let partition_size = fetch(&mut wire, &topic, |request| {
         request.topics[0].partitions[0].partition_max_bytes = -1;
     });
-    assert_eq!(partition_size.error_code, refused);
+    assert_eq!(partition_size.error_code, rejected);
     assert!(
         partition_size
             .records
@@ -161,14 +161,14 @@ fn a_producer_has_an_id_and_an_epoch_or_neither() {
         let request = init_producer_id(60_000)
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(epoch);
-        let answer = wire.call(4, &request);
-        assert_eq!(answer.error_code, code(InvalidRequest));
-        assert_eq!((answer.producer_id.0, answer.producer_epoch), (-1, -1));
+        let response = wire.call(4, &request);
+        assert_eq!(response.error_code, code(InvalidRequest));
+        assert_eq!((response.producer_id.0, response.producer_epoch), (-1, -1));
     }
 }
 
 #[test]
-fn a_batch_that_its_leader_refuses_is_told_where_the_log_starts() {
+fn a_batch_that_its_leader_rejects_is_told_where_the_log_starts() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
@@ -181,8 +181,8 @@ fn a_batch_that_its_leader_refuses_is_told_where_the_log_starts() {
     );
     assert_eq!(delete_records_in(&mut wire, 2, "t", 0, 2), (0, 2));
     let mut outcome = |records: &Bytes| {
-        let answer = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, records);
-        (answer.error_code, answer.log_start_offset)
+        let response = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, records);
+        (response.error_code, response.log_start_offset)
     };
     let gap = sequenced(producer, 9, &["d"]);
     assert_eq!(outcome(&gap), (code(OutOfOrderSequenceNumber), 2));
@@ -190,8 +190,8 @@ fn a_batch_that_its_leader_refuses_is_told_where_the_log_starts() {
     let miscounted = changed(&batch(&["d"]), |bytes| bytes[60] = 2);
     assert_eq!(outcome(&miscounted), (code(InvalidRecord), 2));
     // Found before anybody asks the leader.
-    let mut spoilt = batch(&["d"]).to_vec();
-    *spoilt.last_mut().unwrap() ^= 1;
-    assert_eq!(outcome(&spoilt.into()), (code(CorruptMessage), -1));
+    let mut corrupted = batch(&["d"]).to_vec();
+    *corrupted.last_mut().unwrap() ^= 1;
+    assert_eq!(outcome(&corrupted.into()), (code(CorruptMessage), -1));
     assert_eq!(outcome(&Bytes::new()), (code(InvalidRecord), -1));
 }

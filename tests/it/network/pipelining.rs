@@ -52,10 +52,10 @@ fn fifty_requests_of_all_kinds_are_answered_in_their_order() {
     for (round, (produced, found, listed, fetched, described, versions)) in
         sent.into_iter().enumerate()
     {
-        let answer = wire.receive(produced);
-        let answer = &answer.responses[0].partition_responses[0];
+        let response = wire.receive(produced);
+        let response = &response.responses[0].partition_responses[0];
         assert_eq!(
-            (answer.error_code, answer.base_offset),
+            (response.error_code, response.base_offset),
             (0, (round / 4) as i64)
         );
         assert_eq!(wire.receive(found).coordinators[0].error_code, 0);
@@ -88,10 +88,10 @@ fn pipelined_batches_of_one_producer_arrive_in_order() {
         }
     }
     for (sequence, sent) in sent {
-        let answer = wire.receive(sent);
-        let answer = &answer.responses[0].partition_responses[0];
+        let response = wire.receive(sent);
+        let response = &response.responses[0].partition_responses[0];
         assert_eq!(
-            (answer.error_code, answer.base_offset),
+            (response.error_code, response.base_offset),
             (0, i64::from(sequence))
         );
     }
@@ -124,12 +124,12 @@ fn what_comes_behind_a_waiting_fetch_is_done_and_answered_behind_it() {
         let stored = values(&mut other, &topic, 1);
         (stored == ["behind"]).then_some(())
     });
-    assert!(!wire.has_answer(), "an answer overtook the fetch's");
+    assert!(!wire.has_response(), "an answer overtook the fetch's");
     produce(&mut other, &topic, 0, &batch(&["awaited"]));
     let data = partitions_of(wire.receive(fetched)).remove(0);
     assert_eq!(records_of(&data)[0].value, "awaited");
-    let answer = wire.receive(produced);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    let response = wire.receive(produced);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     assert_eq!(wire.receive(id).error_code, 0);
 }
 

@@ -22,11 +22,11 @@ fn every_version_and_acks_stores_what_was_sent() {
     for version in versions(Api::Produce) {
         for acks in [1, ACKS_ALL] {
             let both = [format!("{version} {acks} a"), format!("{version} {acks} b")];
-            let answer = produce_in(&mut wire, version, acks, &topic, 0, &batch(&both));
-            assert_eq!((answer.index, answer.error_code), (0, 0));
-            assert_eq!(answer.base_offset, sent.len() as i64);
-            assert_eq!(answer.log_append_time_ms, -1);
-            assert!(version < 5 || answer.log_start_offset == 0);
+            let response = produce_in(&mut wire, version, acks, &topic, 0, &batch(&both));
+            assert_eq!((response.index, response.error_code), (0, 0));
+            assert_eq!(response.base_offset, sent.len() as i64);
+            assert_eq!(response.log_append_time_ms, -1);
+            assert!(version < 5 || response.log_start_offset == 0);
             sent.extend(both);
         }
     }
@@ -120,11 +120,11 @@ fn the_broker_stamps_the_time_where_the_topic_says_so() {
     for codec in Codec::ALL {
         // What the producer says does not matter, not even the far future.
         let records = timed(&[1, before + 7 * 86_400_000], codec);
-        let answer = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &records);
-        assert_eq!(answer.error_code, 0);
-        let stamped = answer.log_append_time_ms;
+        let response = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &records);
+        assert_eq!(response.error_code, 0);
+        let stamped = response.log_append_time_ms;
         assert!((before..=now()).contains(&stamped), "{stamped} is not now");
-        let stored = read_from(&mut wire, &topic, 0, answer.base_offset);
+        let stored = read_from(&mut wire, &topic, 0, response.base_offset);
         let timestamps = stored.iter().map(|record| record.timestamp);
         assert!(timestamps.eq([stamped; 2]), "{codec:?}");
     }
@@ -134,8 +134,8 @@ fn the_broker_stamps_the_time_where_the_topic_says_so() {
         ..BatchOptions::default()
     };
     let claimed = of_values(options, &["x"]);
-    let answer = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &claimed);
-    assert!(answer.error_code != 0);
+    let response = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &claimed);
+    assert!(response.error_code != 0);
 }
 
 #[test]
@@ -160,8 +160,13 @@ fn times_are_held_against_the_topics_limits() {
         for codec in Codec::ALL {
             // One record is enough to refuse the batch.
             let records = timed(&[now(), time], codec);
-            let answer = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &records);
-            assert_eq!(answer.error_code, expected, "{} ms from now", time - now());
+            let response = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &records);
+            assert_eq!(
+                response.error_code,
+                expected,
+                "{} ms from now",
+                time - now()
+            );
         }
     }
     assert_eq!(end_offset(&mut wire, &topic, 0), 3 * 5 * 2);
@@ -187,8 +192,8 @@ fn a_request_for_several_partitions_is_answered_for_each() {
             })
             .collect();
         let response = wire.call(version, &request);
-        let answers = &response.responses[0].partition_responses;
-        let answers: Vec<_> = answers.iter().map(|a| (a.index, a.error_code)).collect();
+        let responses = &response.responses[0].partition_responses;
+        let responses: Vec<_> = responses.iter().map(|a| (a.index, a.error_code)).collect();
         let expected = [
             (0, 0),
             (1, 0),
@@ -199,7 +204,7 @@ fn a_request_for_several_partitions_is_answered_for_each() {
             (6, 3),
             (7, 3),
         ];
-        assert_eq!(answers, expected, "version {version}");
+        assert_eq!(responses, expected, "version {version}");
     }
     let all = |partition| {
         let all = versions(Api::Produce).map(move |version| format!("{version} {partition}"));

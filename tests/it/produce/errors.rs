@@ -161,21 +161,21 @@ fn bad_batches(version: i16) -> Vec<(Bad, Vec<ErrorCode>)> {
 }
 
 #[test]
-fn a_bad_batch_is_refused_in_every_version_and_not_stored() {
+fn a_bad_batch_is_rejected_in_every_version_and_not_stored() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[("max.message.bytes", "2000")]);
     for version in versions(Api::Produce) {
         for ((what, records), expected) in bad_batches(version) {
             for acks in [1, ACKS_ALL] {
-                let answer = produce_in(&mut wire, version, acks, &topic, 0, &records);
-                let error = ErrorCode::from_code(answer.error_code);
+                let response = produce_in(&mut wire, version, acks, &topic, 0, &records);
+                let error = ErrorCode::from_code(response.error_code);
                 assert!(
                     expected.contains(&error),
                     "{what} in version {version}: {error}"
                 );
-                assert_eq!(answer.base_offset, -1, "{what} in version {version}");
-                let message = answer.error_message.as_deref().unwrap_or_default();
+                assert_eq!(response.base_offset, -1, "{what} in version {version}");
+                let message = response.error_message.as_deref().unwrap_or_default();
                 assert_eq!(message.is_empty(), version < 8, "{what}: {message:?}");
             }
         }
@@ -186,15 +186,15 @@ fn a_bad_batch_is_refused_in_every_version_and_not_stored() {
 }
 
 #[test]
-fn null_records_are_answered() {
+fn null_records_get_responses() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
     for version in versions(Api::Produce) {
         let request = produce_request(version, ACKS_ALL, &topic, 0, None);
         let response = wire.call(version, &request);
-        let answer = &response.responses[0].partition_responses[0];
-        assert_eq!(answer.error_code, code(InvalidRecord), "version {version}");
+        let reply = &response.responses[0].partition_responses[0];
+        assert_eq!(reply.error_code, code(InvalidRecord), "version {version}");
     }
 }
 
@@ -209,8 +209,8 @@ fn a_compacted_topic_needs_keys() {
             codec => codec,
         };
         let without = compressed(&["a"], codec);
-        let refused = produce_in(&mut wire, version, ACKS_ALL, &topic, 0, &without);
-        assert_eq!(refused.error_code, code(InvalidRecord), "{codec:?}");
+        let rejected = produce_in(&mut wire, version, ACKS_ALL, &topic, 0, &without);
+        assert_eq!(rejected.error_code, code(InvalidRecord), "{codec:?}");
         let options = BatchOptions {
             compression: codec.into(),
             ..BatchOptions::default()
@@ -223,7 +223,7 @@ fn a_compacted_topic_needs_keys() {
 }
 
 #[test]
-fn unknown_topics_partitions_and_acks_are_refused() {
+fn unknown_topics_partitions_and_acks_are_rejected() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 2, &[]);
@@ -235,16 +235,16 @@ fn unknown_topics_partitions_and_acks_are_refused() {
         } else {
             UnknownTopicOrPartition
         };
-        let answer = produce_in(&mut wire, version, ACKS_ALL, &Topic::unknown(), 0, &records);
-        assert_eq!(answer.error_code, code(missing), "version {version}");
+        let reply = produce_in(&mut wire, version, ACKS_ALL, &Topic::unknown(), 0, &records);
+        assert_eq!(reply.error_code, code(missing), "version {version}");
         for partition in [2, -1, i32::MAX] {
-            let answer = produce_in(&mut wire, version, ACKS_ALL, &topic, partition, &records);
-            assert_eq!(answer.error_code, code(UnknownTopicOrPartition));
-            assert_eq!(answer.index, partition);
+            let reply = produce_in(&mut wire, version, ACKS_ALL, &topic, partition, &records);
+            assert_eq!(reply.error_code, code(UnknownTopicOrPartition));
+            assert_eq!(reply.index, partition);
         }
         for acks in [2, -2, i16::MAX, i16::MIN] {
-            let answer = produce_in(&mut wire, version, acks, &topic, 0, &records);
-            assert_eq!(answer.error_code, code(InvalidRequiredAcks), "acks={acks}");
+            let reply = produce_in(&mut wire, version, acks, &topic, 0, &records);
+            assert_eq!(reply.error_code, code(InvalidRequiredAcks), "acks={acks}");
         }
         if by_id {
             continue;
@@ -253,8 +253,8 @@ fn unknown_topics_partitions_and_acks_are_refused() {
             let mut request = produce_request(version, ACKS_ALL, &topic, 0, None);
             request.topic_data[0].name = topic_name(name);
             let response = wire.call(version, &request);
-            let answer = &response.responses[0].partition_responses[0];
-            assert_eq!(answer.error_code, code(UnknownTopicOrPartition), "{name:?}");
+            let reply = &response.responses[0].partition_responses[0];
+            assert_eq!(reply.error_code, code(UnknownTopicOrPartition), "{name:?}");
         }
     }
     for partition in 0..2 {

@@ -28,9 +28,9 @@ fn send(
         format!("{base_sequence} and one"),
     ];
     let records = sequenced(producer, base_sequence, &pair);
-    let answer = produce_in(wire, PRODUCE_VERSION, ACKS_ALL, topic, 0, &records);
-    match answer.error_code {
-        0 => Ok(answer.base_offset),
+    let response = produce_in(wire, PRODUCE_VERSION, ACKS_ALL, topic, 0, &records);
+    match response.error_code {
+        0 => Ok(response.base_offset),
         error => Err(ErrorCode::from_code(error)),
     }
 }
@@ -89,8 +89,8 @@ fn a_duplicate_is_one_in_every_version_and_through_any_connection() {
     let records = sequenced(producer, 0, &["once"]);
     for (version, wire) in (3..=13).zip((0..3).cycle()) {
         for acks in [1, ACKS_ALL] {
-            let answer = produce_in(&mut wires[wire], version, acks, &topic, 0, &records);
-            assert_eq!((answer.error_code, answer.base_offset), (0, 0));
+            let response = produce_in(&mut wires[wire], version, acks, &topic, 0, &records);
+            assert_eq!((response.error_code, response.base_offset), (0, 0));
         }
     }
     assert_eq!(values(&mut wires[1], &topic, 0), ["once"]);
@@ -203,14 +203,14 @@ fn retries_are_known_across_segments() {
 }
 
 #[test]
-fn a_refused_batch_leaves_no_mark() {
+fn a_rejected_batch_leaves_no_mark() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[("max.message.bytes", "1000")]);
     let producer = new_producer(&mut wire);
     let large = sequenced(producer, 0, &["x".repeat(2000)]);
-    let refused = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &large);
-    assert_eq!(refused.error_code, code(ErrorCode::MessageTooLarge));
+    let rejected = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &large);
+    assert_eq!(rejected.error_code, code(ErrorCode::MessageTooLarge));
     let small = sequenced(producer, 0, &["x"]);
     assert_eq!(produce(&mut wire, &topic, 0, &small), 0);
 }

@@ -179,12 +179,12 @@ fn the_size_limit_is_of_what_comes_and_of_what_is_stored() {
     );
     let too_large = |wire: &mut Wire, topic: &Topic, codec| {
         let records = compressed(&[&small], codec);
-        let answer = produce_in(wire, PRODUCE_VERSION, ACKS_ALL, topic, 0, &records);
+        let response = produce_in(wire, PRODUCE_VERSION, ACKS_ALL, topic, 0, &records);
         assert_eq!(
-            answer.base_offset,
-            if answer.error_code == 0 { 0 } else { -1 }
+            response.base_offset,
+            if response.error_code == 0 { 0 } else { -1 }
         );
-        answer.error_code == code(MessageTooLarge)
+        response.error_code == code(MessageTooLarge)
     };
     assert!(
         too_large(&mut wire, &plain, Codec::Gzip),
@@ -206,7 +206,7 @@ const MUCH_SIZE: usize = 24 << 20;
 const TOO_MUCH_SIZE: usize = 130 << 20;
 
 #[test]
-fn little_that_unpacks_to_much_is_stored_and_to_too_much_is_refused() {
+fn little_that_unpacks_to_much_is_stored_and_to_too_much_is_rejected() {
     let broker = TestBroker::start(&["shards=1", "log.unflushed.bytes.max=16777216"]);
     let mut wire = broker.connect();
     let mut bystander = broker.connect();
@@ -227,8 +227,8 @@ fn little_that_unpacks_to_much_is_stored_and_to_too_much_is_refused() {
         produce(&mut wire, &topic, 0, &compressed(&["before"], from));
         produce(&mut wire, &topic, 0, &compressed(&much, from));
         let bomb = compressed(&too_much, from);
-        let refused = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &bomb);
-        assert_eq!(refused.error_code, code(InvalidRecord), "{name}");
+        let rejected = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &bomb);
+        assert_eq!(rejected.error_code, code(InvalidRecord), "{name}");
         produce(&mut bystander, &topic, 0, &compressed(&["after"], from));
         let batches = stored(&mut wire, &topic);
         assert_eq!(codecs(&batches), [to; 3], "{name}");
@@ -267,15 +267,15 @@ fn append_times_are_the_brokers_whatever_the_codec() {
         let mut last = 0;
         for codec in Codec::ALL {
             let records = timed(&[5, 1_000_000, NO_TIMESTAMP], codec);
-            let answer = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &records);
-            assert_eq!(answer.error_code, 0);
-            let time = answer.log_append_time_ms;
+            let response = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &records);
+            assert_eq!(response.error_code, 0);
+            let time = response.log_append_time_ms;
             assert!((before..=now()).contains(&time), "{time}");
             let data = fetch_in(
                 &mut wire,
                 FETCH_VERSION,
                 &topic,
-                (0, answer.base_offset),
+                (0, response.base_offset),
                 FetchOptions::default(),
             );
             let records = fetched(&data.records.unwrap());
@@ -305,11 +305,11 @@ fn create_times_keep_within_the_topics_limits() {
             (400_000, false),
         ] {
             let records = timed(&[now(), now() + ahead], codec);
-            let answer = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &records);
+            let response = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &records);
             let expected = if is_taken { 0 } else { code(InvalidTimestamp) };
-            assert_eq!(answer.error_code, expected, "{ahead} ms");
+            assert_eq!(response.error_code, expected, "{ahead} ms");
             // The record at fault is named.
-            let named = answer.record_errors.iter().map(|error| error.batch_index);
+            let named = response.record_errors.iter().map(|error| error.batch_index);
             assert!(named.eq((!is_taken).then_some(1)));
         }
     }
@@ -337,9 +337,9 @@ fn every_record_at_fault_is_named() {
             }
             let records = builder.close();
             for version in [7, RECORD_ERRORS_VERSION, PRODUCE_VERSION] {
-                let answer = produce_in(&mut wire, version, ACKS_ALL, &topic, 0, &records);
-                assert_eq!(answer.error_code, code(InvalidRecord));
-                let named: Vec<_> = answer
+                let response = produce_in(&mut wire, version, ACKS_ALL, &topic, 0, &records);
+                assert_eq!(response.error_code, code(InvalidRecord));
+                let named: Vec<_> = response
                     .record_errors
                     .iter()
                     .map(|error| (error.batch_index, error.batch_index_error_message.is_some()))
@@ -353,9 +353,9 @@ fn every_record_at_fault_is_named() {
         // What is wrong with a batch as a whole names no record.
         let two = of_values(BatchOptions::default(), &["a"]);
         let two = Bytes::from([&two[..], &two[..]].concat());
-        let answer = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &two);
-        assert_eq!(answer.error_code, code(InvalidRecord));
-        assert!(answer.record_errors.is_empty());
+        let response = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 0, &two);
+        assert_eq!(response.error_code, code(InvalidRecord));
+        assert!(response.record_errors.is_empty());
         assert_eq!(end_offset(&mut wire, &topic, 0), 0);
     }
 }

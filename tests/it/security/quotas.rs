@@ -61,7 +61,7 @@ fn a_producer_quota_is_shared_by_a_users_connections_on_all_shards() {
     // The broker does not read a throttled connection, and still stops promptly.
     let _unread = wires[0].send(0, &ApiVersionsRequest::default());
     assert_eq!(values(&mut bob, &topic, 0).len(), 5);
-    assert!(!wires[0].has_answer());
+    assert!(!wires[0].has_response());
     let metrics = page(broker.info().metrics_address.unwrap());
     assert_eq!(metrics.sum("ringlog_throttled_requests_total", &[]), 4.0);
     let pages = broker.info().metrics_address.unwrap().to_string();

@@ -280,7 +280,7 @@ fn a_response_in_progress_outlives_the_compaction_of_its_records() {
         let mut slow = broker.connect();
         let request = fetch_request(FETCH_VERSION, &topic, &partitions, options);
         let sent = slow.send(FETCH_VERSION, &request);
-        eventually("the response begins", || slow.has_answer().then_some(()));
+        eventually("the response begins", || slow.has_response().then_some(()));
         set(
             &mut wire,
             (TOPIC_RESOURCE, "t"),

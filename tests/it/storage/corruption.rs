@@ -130,7 +130,7 @@ fn corrupt_batch_fails_only_its_readers(path: &str) {
 }
 
 #[test]
-fn a_damaged_index_entry_costs_nobody_a_record() {
+fn a_corrupt_index_entry_costs_nobody_a_record() {
     FETCH_PATHS
         .into_iter()
         .for_each(corrupt_index_entry_loses_no_record);
@@ -163,7 +163,7 @@ fn corrupt_index_entry_loses_no_record(path: &str) {
 }
 
 #[test]
-fn damage_is_found_without_a_reader() {
+fn corruption_is_found_without_a_reader() {
     let mut broker = TestBroker::start(&[QUIET]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);

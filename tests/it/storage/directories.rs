@@ -160,8 +160,8 @@ pub(crate) fn is_offline(wire: &mut Wire, topic: &Topic, partition: i32) {
 fn describe(wire: &mut Wire, topic: &Topic, partition: i32) -> MetadataResponsePartition {
     let asked = MetadataRequestTopic::default().with_name(Some(topic_name(&topic.name)));
     let request = MetadataRequest::default().with_topics(Some(vec![asked]));
-    let mut answer = wire.call(METADATA_VERSION, &request);
-    let partitions = &mut answer.topics[0].partitions;
+    let mut response = wire.call(METADATA_VERSION, &request);
+    let partitions = &mut response.topics[0].partitions;
     let index = partitions
         .iter()
         .position(|p| p.partition_index == partition);
@@ -254,8 +254,8 @@ fn a_partition_behind_a_link_is_served_where_the_flushes_of_its_log_directory_re
     let broker = BrokerProcess::start_logged(&data, &[], &log);
     let mut wire = broker.connect();
     holds(&mut wire, &topic, 0);
-    let refused = batch(&["refused"]);
-    let produced = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 1, &refused);
+    let rejected = batch(&["refused"]);
+    let produced = produce_in(&mut wire, PRODUCE_VERSION, ACKS_ALL, &topic, 1, &rejected);
     assert_eq!(produced.error_code, code(ErrorCode::KafkaStorageError));
     stop(broker);
     let said = std::fs::read_to_string(&log).unwrap();

@@ -66,10 +66,10 @@ impl Doomed {
         let records = Some(batch(&["x".repeat(RECORD_SIZE)]));
         let request = produce_request(13, ACKS_ALL, &self.topic, 0, records);
         let sent = self.wire.send(13, &request);
-        let Some(answer) = self.wire.try_receive(sent) else {
+        let Some(response) = self.wire.try_receive(sent) else {
             return false;
         };
-        let error = answer.responses[0].partition_responses[0].error_code;
+        let error = response.responses[0].partition_responses[0].error_code;
         assert!(
             [0, code(ErrorCode::KafkaStorageError)].contains(&error),
             "{error}"
@@ -184,10 +184,10 @@ fn a_journals_disk_that_hangs_acknowledges_nothing_until_it_works_again() {
     let request = produce_request(13, ACKS_ALL, &topic, 0, Some(batch(&["meanwhile"])));
     let sent = wire.send(13, &request);
     assert_eq!(values(&mut broker.connect(), &topic, 0), expected);
-    assert!(!wire.has_answer());
+    assert!(!wire.has_response());
     drop(frozen);
-    let answer = wire.receive(sent);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    let response = wire.receive(sent);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     expected.push("meanwhile");
     assert_eq!(values(&mut wire, &topic, 0), expected);
     stop(broker);
@@ -278,8 +278,8 @@ fn a_second_disk_that_is_full_is_read_on() {
         let value = format!("{} {}", acknowledged.len(), "x".repeat(500_000));
         let records = Some(batch(&[&value]));
         let request = produce_request(13, ACKS_ALL, &topic, partition, records);
-        let answer = wire.call(13, &request);
-        match answer.responses[0].partition_responses[0].error_code {
+        let response = wire.call(13, &request);
+        match response.responses[0].partition_responses[0].error_code {
             0 => acknowledged.push(value),
             error => break error,
         }
@@ -319,11 +319,11 @@ fn a_disk_that_hangs_holds_up_only_those_who_write() {
     let created = creating.send(7, &request);
     let mut other = broker.connect();
     assert_eq!(values(&mut other, &topic, 0), ["before"]);
-    assert!(!wire.has_answer() && !creating.has_answer());
+    assert!(!wire.has_response() && !creating.has_response());
     drop(frozen);
     for sent in sent {
-        let answer = wire.receive(sent);
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        let response = wire.receive(sent);
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     }
     assert_eq!(creating.receive(created).topics[0].error_code, 0);
     assert!(values(&mut other, &topic, 0)[1..] == meanwhile);
@@ -373,8 +373,8 @@ fn disks_that_hang_hold_up_nobody_on_another() {
     drop(frozen);
     for (mut wire, sent) in hanging {
         for sent in sent {
-            let answer = wire.receive(sent);
-            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+            let response = wire.receive(sent);
+            assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         }
     }
     broker.signal(Signal::SIGTERM);

@@ -258,7 +258,7 @@ fn the_sample_of_this_release_opens() {
 }
 
 #[test]
-fn what_a_newer_release_wrote_is_refused() {
+fn what_a_newer_release_wrote_is_rejected() {
     let directory = copy_of(Path::new(FORMAT_1));
     let properties = directory.path().join("meta.properties");
     let text = std::fs::read_to_string(&properties).unwrap();
@@ -309,7 +309,7 @@ fn a_checkpoint_of_a_newer_release_keeps_its_partition_offline() {
 }
 
 #[test]
-fn what_kafka_wrote_is_refused() {
+fn what_kafka_wrote_is_rejected() {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/segments");
     let directory = copy_of(&golden);
     let before = contents(directory.path());

@@ -222,8 +222,8 @@ fn rejects_writes_and_serves_reads(
         let ends =
             [EARLIEST, LATEST].map(|at| list_offset_in(wire, 10, topic, partition, at).offset);
         assert_eq!(ends, [0, expected.len() as i64]);
-        let answer = produce_in(wire, 13, ACKS_ALL, topic, partition, &batch(&["refused"]));
-        assert_eq!(answer.error_code, storage_error, "{partition}");
+        let response = produce_in(wire, 13, ACKS_ALL, topic, partition, &batch(&["refused"]));
+        assert_eq!(response.error_code, storage_error, "{partition}");
     }
     for _ in 0..3 {
         let request = CreateTopicsRequest::default()
@@ -305,7 +305,7 @@ fn a_limit_on_the_size_of_files_is_as_a_full_disk() {
     });
     broker.limit_file_size(64 << 10);
     let large = batch(&["x".repeat(500_000)]);
-    let answer = produce_in(&mut wire, 13, ACKS_ALL, &topic, 0, &large);
-    assert_eq!(answer.error_code, code(ErrorCode::KafkaStorageError));
+    let response = produce_in(&mut wire, 13, ACKS_ALL, &topic, 0, &large);
+    assert_eq!(response.error_code, code(ErrorCode::KafkaStorageError));
     rejects_writes_and_serves_reads(&mut wire, &topic, &[kept.to_vec(), Vec::new()]);
 }

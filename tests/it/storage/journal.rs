@@ -89,7 +89,7 @@ fn records_survive_a_kill_without_the_cached_ring() {
 }
 
 #[test]
-fn older_releases_are_refused_until_a_clean_shutdown_has_emptied_the_journals() {
+fn older_releases_are_rejected_until_a_clean_shutdown_has_emptied_the_journals() {
     let directory = copy_of(Path::new(FORMAT_4));
     let path = directory.path();
     assert!(properties(path).contains("ringlog.format=4\n"));

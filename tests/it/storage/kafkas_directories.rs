@@ -93,8 +93,8 @@ fn create(wire: &mut Wire, name: &str, partitions: i32, configs: &[(&str, &str)]
 /// Produces as soon as the partition is there.
 fn produce_at_last(wire: &mut Wire, topic: &Topic, partition: i32, records: &Bytes) {
     eventually("the partition takes records", || {
-        let answer = produce_in(wire, 11, -1, topic, partition, records);
-        (answer.error_code == 0).then_some(())
+        let response = produce_in(wire, 11, -1, topic, partition, records);
+        (response.error_code == 0).then_some(())
     });
 }
 
@@ -120,8 +120,8 @@ fn fill(wire: &mut Wire) {
         .with_topic_names(vec![topic_name(&gone.name)]);
     assert_eq!(wire.call(5, &request).responses[0].error_code, 0);
     eventually("a block of producer ids is begun", || {
-        let answer = wire.call(5, &init_producer_id(60_000));
-        (answer.error_code == 0).then_some(())
+        let response = wire.call(5, &init_producer_id(60_000));
+        (response.error_code == 0).then_some(())
     });
     let compacted = create(wire, COMPACTED, 1, &COMPACTED_SETTINGS);
     for index in 0..COMPACTED_RECORDS {
@@ -187,8 +187,8 @@ fn check_plain(wire: &mut Wire, plain: &Topic, partition: i32, lives: i64) {
     // A setting of the topic: what is larger is refused.
     let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
     builder.append(TIME, None, Some(&[b'x'; 6000]), &[]);
-    let refused = produce_in(wire, 12, -1, plain, partition, &builder.close());
-    assert_eq!(refused.error_code, 10, "MESSAGE_TOO_LARGE");
+    let rejected = produce_in(wire, 12, -1, plain, partition, &builder.close());
+    assert_eq!(rejected.error_code, 10, "MESSAGE_TOO_LARGE");
 }
 
 /// Every offset that is left can be read, from every offset on, and found by its time.
@@ -358,9 +358,9 @@ fn config_record(resource_type: u8, resource: &str, key: &str, value: &str) -> V
 }
 
 /// Changes a copy of the sample, and what the refusal then says.
-type Refusal = (fn(&Path), &'static [&'static str]);
+type Rejection = (fn(&Path), &'static [&'static str]);
 
-const REFUSALS: [Refusal; 11] = [
+const REJECTIONS: [Rejection; 11] = [
     (
         // The magic byte of a sealed segment's first batch.
         |path| {
@@ -439,7 +439,7 @@ const REFUSALS: [Refusal; 11] = [
     ),
 ];
 
-fn check_refusal(directory: &Path, settings: &[&str], told: &[&str]) {
+fn check_rejection(directory: &Path, settings: &[&str], told: &[&str]) {
     let before = contents(directory);
     let failed = start_in_vain(directory, settings, || Ok(()));
     failed.check(&[
@@ -455,27 +455,27 @@ fn check_refusal(directory: &Path, settings: &[&str], told: &[&str]) {
 }
 
 #[test]
-fn what_cannot_be_carried_over_is_refused_with_nothing_changed() {
-    for (spoil, told) in REFUSALS {
+fn what_cannot_be_carried_over_is_rejected_with_nothing_changed() {
+    for (make_corrupt, told) in REJECTIONS {
         let directory = copy_of(Path::new(SAMPLE));
-        spoil(directory.path());
-        check_refusal(directory.path(), &SETTINGS, told);
+        make_corrupt(directory.path());
+        check_rejection(directory.path(), &SETTINGS, told);
     }
 }
 
 /// Kafka 4.4 writes no `bootstrap.checkpoint`, so a controller has nothing beside its metadata.
 #[test]
-fn a_directory_of_a_kafka_controller_is_refused_with_nothing_changed() {
+fn a_directory_of_a_kafka_controller_is_rejected_with_nothing_changed() {
     let sample = Path::new(SAMPLE).with_file_name("kafka-4.4.0");
     let directory = crate::broker::directory();
     let (path, metadata) = (directory.path(), "__cluster_metadata-0");
     crate::storage::formats::copy(&sample.join(metadata), &path.join(metadata));
     std::fs::copy(sample.join("meta.properties"), path.join("meta.properties")).unwrap();
-    check_refusal(path, &SETTINGS, &["cannot be imported"]);
+    check_rejection(path, &SETTINGS, &["cannot be imported"]);
 }
 
 #[test]
-fn a_configuration_that_does_not_fit_is_refused_with_nothing_changed() {
+fn a_configuration_that_does_not_fit_is_rejected_with_nothing_changed() {
     let directory = copy_of(Path::new(SAMPLE));
     let second = crate::broker::directory();
     let both = format!(
@@ -488,7 +488,7 @@ fn a_configuration_that_does_not_fit_is_refused_with_nothing_changed() {
         ("cluster.id=AAAAAAAAAAAAAAAAAAAAAA", "belongs to cluster"),
         (&both, "log.dirs lists several"),
     ] {
-        check_refusal(directory.path(), &[SETTINGS[0], setting], &[told]);
+        check_rejection(directory.path(), &[SETTINGS[0], setting], &[told]);
     }
     let mut broker = BrokerProcess::start(directory.path(), &SETTINGS);
     check(&mut broker.connect(), 0);

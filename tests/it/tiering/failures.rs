@@ -134,10 +134,10 @@ fn waiting_for_an_index_widens_the_read_ahead() {
 }
 
 #[test]
-fn damaged_objects_are_never_served() {
-    type Damage = fn(&mut Vec<u8>);
+fn corrupt_objects_are_never_served() {
+    type Corruption = fn(&mut Vec<u8>);
     // No batch's own CRC covers its base offset.
-    let damages: [Damage; 4] = [
+    let corruptions: [Corruption; 4] = [
         |it| it[7] ^= 1,
         |it| it[40] ^= 1,
         |it| it.truncate(30),
@@ -150,12 +150,12 @@ fn damaged_objects_are_never_served() {
             panic!("three segments");
         };
         let original = fs::read(object).unwrap();
-        let damaged = damages.iter().map(|damage| {
+        let corrupted = corruptions.iter().map(|damage| {
             let mut bytes = original.clone();
             damage(&mut bytes);
             Some(bytes)
         });
-        for contents in damaged.chain([Some(fs::read(next).unwrap()), None]) {
+        for contents in corrupted.chain([Some(fs::read(next).unwrap()), None]) {
             match contents {
                 Some(bytes) => fs::write(object, bytes).unwrap(),
                 None => fs::remove_file(object).unwrap(),
@@ -181,7 +181,7 @@ fn damaged_objects_are_never_served() {
 }
 
 #[test]
-fn segments_outlive_a_damaged_or_missing_manifest() {
+fn segments_outlive_a_corrupt_or_missing_manifest() {
     let store = TestStore::new();
     let (mut broker, _, topic) = with_history(&store, &[]);
     broker.stop();

@@ -16,7 +16,7 @@ use ringlog_formats::log_state::{MetaProperties, ProducerBatch, SequenceVerdict}
 use ringlog_runtime::io::sim::Random;
 use ringlog_runtime::io::{Reactor, Task};
 use ringlog_storage::log::{
-    AppendPlan, BatchToAppend, BrokenRule, DirectoryOptions, Landmarks, Log, LogConfig,
+    AppendPlan, BatchToAppend, BrokenRule, CoveragePoints, DirectoryOptions, Log, LogConfig,
     LogDirectory, LogError, OpenLog, ReadOutcome, ReadRequest, TailBudget,
 };
 use ringlog_storage::log::{JournalOptions, Journals, SpaceBudget};
@@ -48,7 +48,7 @@ pub(super) struct Shared {
     pub(super) ends_by_deletion: Cell<bool>,
     /// This process has opened the log.
     pub(super) has_opened: Cell<bool>,
-    pub(super) landmarks: Landmarks,
+    pub(super) coverage: CoveragePoints,
 }
 
 impl Shared {
@@ -98,7 +98,7 @@ impl Shared {
             raised: Cell::new(false),
             ends_by_deletion: Cell::new(false),
             has_opened: Cell::new(false),
-            landmarks: Landmarks::counting(),
+            coverage: CoveragePoints::counting(),
         }
     }
 
@@ -577,9 +577,9 @@ async fn read(shared: &Shared, log: &Log, request: ReadRequest) -> Result<Offset
         read => read?,
     };
     assert!(!is_below, "{request:?} was answered below the log's start");
-    let size: usize = batches.pieces.iter().map(|piece| piece.len()).sum();
+    let size: usize = batches.chunks.iter().map(|chunk| chunk.len()).sum();
     assert_eq!(batches.size, size);
-    shared.model.borrow().check_read(&request, &batches.pieces);
+    shared.model.borrow().check_read(&request, &batches.chunks);
     Ok(batches.next_offset)
 }
 
@@ -630,7 +630,7 @@ async fn open(reactor: &Reactor, shared: &Rc<Shared>) -> Result<(LogDirectory, L
     }
     let options = DirectoryOptions {
         broken_rule: shared.broken_rule,
-        landmarks: shared.landmarks.clone(),
+        coverage: shared.coverage.clone(),
         ..directory_options(shared.tail_size_max)
     };
     let mut journals = Journals::default();

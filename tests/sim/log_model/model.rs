@@ -286,8 +286,8 @@ impl Model {
 
     /// Checks what a read gave: whole batches from the one that contains the offset, none behind
     /// the bound, not more than was asked for.
-    pub(super) fn check_read(&self, request: &ReadRequest, pieces: &[Bytes]) {
-        let bytes = pieces.concat();
+    pub(super) fn check_read(&self, request: &ReadRequest, chunks: &[Bytes]) {
+        let bytes = chunks.concat();
         let first = self
             .batches
             .partition_point(|batch| batch.last_offset < request.offset);

@@ -128,7 +128,7 @@ fn the_search_ends_at_each_limit() {
 }
 
 #[test]
-fn with_random_results_the_answer_is_the_highest_rate_that_passed() {
+fn with_random_results_the_response_is_the_highest_rate_that_passed() {
     let limits = Limits {
         min_rate: 1,
         ..LIMITS

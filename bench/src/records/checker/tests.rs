@@ -48,7 +48,7 @@ fn what_is_wrong_is_told() {
 }
 
 #[test]
-fn damaged_and_misplaced_records_are_told() {
+fn corrupt_and_misplaced_records_are_told() {
     let mut writer = PayloadWriter::new(9, 0, 64);
     let mut checker = Checker::default();
     checker.record(4, 0, Some(writer.value(5, 0)));

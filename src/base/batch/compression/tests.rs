@@ -97,15 +97,15 @@ fn an_lz4_frame_with_all_its_options_is_read() {
     encoder.write_all(&sample).unwrap();
     let frame = encoder.finish().unwrap();
     assert_eq!(decompressed(Codec::Lz4, &frame, sample.len()), Ok(sample));
-    let mut damaged = frame;
-    let position = damaged.len() / 2;
-    damaged[position] ^= 1;
-    let error = decompressed(Codec::Lz4, &damaged, usize::MAX).unwrap_err();
+    let mut corrupted = frame;
+    let position = corrupted.len() / 2;
+    corrupted[position] ^= 1;
+    let error = decompressed(Codec::Lz4, &corrupted, usize::MAX).unwrap_err();
     assert_eq!(error, BatchError::Decompression(Codec::Lz4));
 }
 
 #[test]
-fn an_lz4_frame_that_java_cannot_read_is_refused() {
+fn an_lz4_frame_that_java_cannot_read_is_rejected() {
     let sample = sample();
     let info = lz4_flex::frame::FrameInfo::new()
         .block_mode(lz4_flex::frame::BlockMode::Linked)

@@ -307,9 +307,9 @@ fn all_records_that_break_a_rule_are_found() {
         builder.append(NOW, None, None, &[]);
         let bytes = builder.close();
         let mut decompressor = Decompressor::new();
-        let refused = validate_produce(&bytes, &limits, &mut decompressor).unwrap_err();
+        let rejected = validate_produce(&bytes, &limits, &mut decompressor).unwrap_err();
         let find = |decompressor: &mut Decompressor, max| {
-            let faults = faulty_records(&refused, &bytes, &limits, decompressor, max);
+            let faults = faulty_records(&rejected, &bytes, &limits, decompressor, max);
             let found = faults
                 .iter()
                 .map(|fault| (fault.record_index(), fault.kafka_code().code()));
@@ -407,7 +407,7 @@ fn log_append_time_stamps_the_batch() {
 }
 
 #[test]
-fn records_that_do_not_add_up_are_refused() {
+fn records_that_do_not_add_up_are_rejected() {
     // length, attributes, timestamp delta, offset delta, key, value, headers
     let first = [12, 0, 0, 0, 1, 1, 0];
     let second = [12, 0, 0, 2, 1, 1, 0];
@@ -462,7 +462,7 @@ fn records_that_do_not_add_up_are_refused() {
 }
 
 #[test]
-fn a_bomb_is_refused_and_the_next_batch_is_not() {
+fn a_bomb_is_rejected_and_the_next_batch_is_not() {
     let mut decompressor = Decompressor::new();
     let zeros = vec![0; 8 * 1024 * 1024];
     let limits = ProduceLimits {
@@ -491,7 +491,7 @@ fn a_bomb_is_refused_and_the_next_batch_is_not() {
 }
 
 #[test]
-fn every_truncation_is_refused() {
+fn every_truncation_is_rejected() {
     for codec in Codec::ALL {
         let bytes = batch_of(codec, &[NOW; 20]);
         for size in 0..bytes.len() {

@@ -9,10 +9,10 @@ const OFFSETS: PushedOffsets = PushedOffsets {
 };
 
 fn encoded(message: &LaneMessage) -> Vec<u8> {
-    let (mut outbox, mut pieces) = (Outbox::default(), Vec::new());
+    let (mut outbox, mut chunks) = (Outbox::default(), Vec::new());
     outbox.put(9, message.clone());
-    outbox.take_into(&mut pieces);
-    pieces.concat()
+    outbox.take_into(&mut chunks);
+    chunks.concat()
 }
 
 fn golden() -> [(LaneMessage, u8, &'static str); 5] {
@@ -102,11 +102,11 @@ fn unknown_kinds_and_oversized_appends_are_rejected() {
 
 #[test]
 fn a_batch_of_one_kilobyte_is_sent_without_a_copy() {
-    let (mut outbox, mut pieces) = (Outbox::default(), Vec::new());
+    let (mut outbox, mut chunks) = (Outbox::default(), Vec::new());
     let batch = Bytes::from(vec![7; 1_000]);
     outbox.put_append(9, OFFSETS, vec![batch.clone()]);
-    outbox.take_into(&mut pieces);
-    assert_eq!(pieces.last().unwrap().as_ptr(), batch.as_ptr());
+    outbox.take_into(&mut chunks);
+    assert_eq!(chunks.last().unwrap().as_ptr(), batch.as_ptr());
 }
 
 #[test]

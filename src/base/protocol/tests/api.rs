@@ -133,7 +133,7 @@ fn produce_is_advertised_from_zero() {
 }
 
 #[test]
-fn the_answer_to_an_unknown_version_lists_one_api() {
+fn the_response_to_an_unknown_version_lists_one_api() {
     let frame = unknown_version_reply(77);
     let size = i32::from_be_bytes(frame[..4].try_into().expect("four bytes"));
     assert_eq!(size as usize, frame.len() - 4);

@@ -15,7 +15,7 @@ use proptest::option;
 use proptest::prelude::*;
 
 use crate::protocol::{
-    Api, FetchResponseBody, FramePiece, PartitionTags, ProduceRequestParts, ProduceTopicParts,
+    Api, FetchResponseBody, FrameChunk, PartitionTags, ProduceRequestParts, ProduceTopicParts,
     ProducedPartition, RequestHeader, ResponsePartition, ResponseTopic, StrBytes,
     encode_described_configs, encode_request, to_uuid,
 };
@@ -29,9 +29,9 @@ pub(super) fn topic_id() -> impl Strategy<Value = TopicId> {
     any::<[u8; 16]>().prop_map(TopicId)
 }
 
-fn pieces() -> impl Strategy<Value = Vec<Bytes>> {
-    let piece = prop_oneof![vec(any::<u8>(), 0..8), vec(any::<u8>(), 100..200)];
-    vec(piece.prop_map(Bytes::from), 0..4)
+fn chunks() -> impl Strategy<Value = Vec<Bytes>> {
+    let chunk = prop_oneof![vec(any::<u8>(), 0..8), vec(any::<u8>(), 100..200)];
+    vec(chunk.prop_map(Bytes::from), 0..4)
 }
 
 fn aborted() -> impl Strategy<Value = Option<Vec<AbortedTransaction>>> {
@@ -46,7 +46,7 @@ fn aborted() -> impl Strategy<Value = Option<Vec<AbortedTransaction>>> {
 fn fetched_partition() -> impl Strategy<Value = ResponsePartition> {
     let numbers = any::<(i32, i16, i64, i64, i64, i32)>();
     let tags = any::<(Option<(i32, i64)>, Option<(i32, i32)>, Option<(i64, i32)>)>();
-    (numbers, aborted(), tags, pieces()).prop_map(|(numbers, aborted, tags, records)| {
+    (numbers, aborted(), tags, chunks()).prop_map(|(numbers, aborted, tags, records)| {
         let (index, error_code, high_watermark, stable, start, replica) = numbers;
         let mut all = PartitionTags::default();
         if let Some((epoch, end_offset)) = tags.0 {
@@ -146,7 +146,7 @@ fn crates_fetch_response(parts: &FetchResponseBody, version: i16) -> FetchRespon
 }
 
 fn produce_request() -> impl Strategy<Value = ProduceRequestParts> {
-    let partition = (any::<i32>(), pieces());
+    let partition = (any::<i32>(), chunks());
     let partition =
         partition.prop_map(|(partition, records)| ProducedPartition { partition, records });
     let topic = (name(), topic_id(), vec(partition, 0..4));
@@ -185,19 +185,19 @@ fn crates_produce_request(parts: &ProduceRequestParts) -> ProduceRequest {
 }
 
 /// The non-empty buffers of records, by address: each must be in the frame as it was given.
-fn addresses<'a>(pieces: impl Iterator<Item = &'a Bytes>) -> Vec<*const u8> {
-    pieces
-        .filter(|piece| !piece.is_empty())
-        .map(|piece| piece.as_ptr())
+fn addresses<'a>(chunks: impl Iterator<Item = &'a Bytes>) -> Vec<*const u8> {
+    chunks
+        .filter(|chunk| !chunk.is_empty())
+        .map(|chunk| chunk.as_ptr())
         .collect()
 }
 
 fn holds_all(frame: &[Bytes], records: &[*const u8]) -> bool {
     let mut records = records.iter().peekable();
-    for piece in frame {
-        records.next_if(|&&record| record == piece.as_ptr());
+    for chunk in frame {
+        records.next_if(|&&record| record == chunk.as_ptr());
     }
-    records.peek().is_none() && frame.iter().all(|piece| !piece.is_empty())
+    records.peek().is_none() && frame.iter().all(|chunk| !chunk.is_empty())
 }
 
 /// The same response with a gap in place of all but the first `kept` buffers of each partition, and
@@ -217,10 +217,10 @@ fn with_gaps(parts: &FetchResponseBody, kept: usize) -> (FetchResponseBody, Vec<
 }
 
 /// A frame with its gaps filled.
-fn whole(frame: Vec<FramePiece>, gaps: &mut dyn Iterator<Item = Bytes>) -> Vec<Bytes> {
-    let filled = frame.into_iter().map(|piece| match piece {
-        FramePiece::Bytes(bytes) => bytes,
-        FramePiece::Gap { size } => {
+fn whole(frame: Vec<FrameChunk>, gaps: &mut dyn Iterator<Item = Bytes>) -> Vec<Bytes> {
+    let filled = frame.into_iter().map(|chunk| match chunk {
+        FrameChunk::Bytes(bytes) => bytes,
+        FrameChunk::Gap { size } => {
             let gap = gaps.next().expect("something for each gap");
             assert_eq!(gap.len(), size);
             gap
@@ -298,8 +298,8 @@ fn described_configs_are_the_crates_bytes_and_shared() {
             let mut encoded = vec![large_bytes.clone(); count];
             results.push(failed.clone());
             encoded.push(failed_bytes.clone());
-            let pieces = header.encode_describe_configs(&encoded).unwrap();
-            let frame = whole(pieces, &mut std::iter::empty());
+            let chunks = header.encode_describe_configs(&encoded).unwrap();
+            let frame = whole(chunks, &mut std::iter::empty());
             let response = DescribeConfigsResponse::default().with_results(results);
             let oracle = header.encode_response(&response).unwrap();
             assert_eq!(frame.concat(), oracle, "version {version}, {count} times");

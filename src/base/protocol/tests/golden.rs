@@ -217,7 +217,7 @@ fn response_frame_decodes(key: Api, row: &Row) -> Result<(), String> {
 }
 
 #[test]
-fn the_answer_to_an_unknown_version_is_kafkas() {
+fn the_response_to_an_unknown_version_is_kafkas() {
     let is_answer = |row: &Row| (row.key, row.version, row.kind.as_str()) == (18, 6, "response");
     let row = rows(FRAMES)
         .find(is_answer)

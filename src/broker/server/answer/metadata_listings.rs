@@ -15,7 +15,7 @@ use ringlog_base::types::NodeId;
 use ringlog_machines::metadata::MetadataImage;
 use ringlog_runtime::io::{CpuShare, Permit, Priority, Reactor, Semaphore, oneshot};
 
-use super::Answer;
+use super::ResponseParts;
 use crate::server::close_reason::CloseReason;
 
 /// The responses that a broker keeps, and their bytes including the keys.
@@ -66,7 +66,7 @@ impl ListingCache {
         image: &Arc<MetadataImage>,
         key: &ListingKey,
         correlation_id: i32,
-    ) -> Option<Answer> {
+    ) -> Option<ResponseParts> {
         let listings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let frame = &listings
             .iter()
@@ -75,11 +75,11 @@ impl ListingCache {
         let mut head = frame[..frame.len().min(HEAD_SIZE)].to_vec();
         head[FRAME_PREFIX_SIZE..][..size_of::<i32>()]
             .copy_from_slice(&correlation_id.to_be_bytes());
-        let mut answer = Answer::from(Bytes::from(head));
+        let mut response = ResponseParts::from(Bytes::from(head));
         if frame.len() > HEAD_SIZE {
-            answer.append(frame.slice(HEAD_SIZE..).into());
+            response.append(frame.slice(HEAD_SIZE..).into());
         }
-        Some(answer)
+        Some(response)
     }
 
     pub(in crate::server) fn insert(
@@ -123,19 +123,19 @@ impl Listings {
     pub(in crate::server) async fn in_turn(
         &self,
         reactor: &Reactor,
-        respond: impl FnOnce() -> Result<Answer, CloseReason>,
-    ) -> Result<Answer, CloseReason> {
+        respond: impl FnOnce() -> Result<ResponseParts, CloseReason>,
+    ) -> Result<ResponseParts, CloseReason> {
         let has_time = future::poll_once(self.cpu.wait(reactor, Priority::Started)).await;
         let permit = has_time.and_then(|()| self.queue.try_acquire(1));
         if permit.is_none() {
             self.wait_for_turn(reactor).await;
         }
         // It runs in the reply, so that it counts towards the client's quota.
-        let answer = self.cpu.charged(reactor, async move { respond() }).await?;
-        if let Some(permit) = permit.filter(|_| answer.size() > UNPACED_SIZE_MAX) {
+        let response = self.cpu.charged(reactor, async move { respond() }).await?;
+        if let Some(permit) = permit.filter(|_| response.size() > UNPACED_SIZE_MAX) {
             reactor.spawn(end_turn(reactor.clone(), permit)).detach();
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn wait_for_turn(&self, reactor: &Reactor) {
@@ -166,7 +166,7 @@ mod tests {
 
     use super::*;
 
-    fn large() -> Result<Answer, CloseReason> {
+    fn large() -> Result<ResponseParts, CloseReason> {
         Ok(Bytes::from(vec![0_u8; UNPACED_SIZE_MAX + 1]).into())
     }
 

@@ -85,16 +85,16 @@ impl Meter {
         let reply = timed(&node.reactor, started, |time| self.charge_time(&node, time)).await?;
         Ok(Box::pin(async move {
             let charge = |time| self.charge_time(&node, time);
-            let mut answer = timed(&node.reactor, reply, charge).await?;
+            let mut response = timed(&node.reactor, reply, charge).await?;
             if api != Api::Produce {
                 let bucket = self.fetch.as_ref().filter(|_| is_fetch);
-                let excess = bucket.map(|it| it.charge(node.reactor.now(), answer.size() as f64));
+                let excess = bucket.map(|it| it.charge(node.reactor.now(), response.size() as f64));
                 let pause = self.pause(&node, &session, excess);
                 if !pause.is_zero() {
-                    answer.set_throttle_time(api, version, throttle_time_ms(pause));
+                    response.set_throttle_time(api, version, throttle_time_ms(pause));
                 }
             }
-            Ok(answer)
+            Ok(response)
         }))
     }
 

@@ -79,19 +79,19 @@ pub(in crate::server) async fn wait_to_leave(
     frames: &mut FrameBuffer,
     reader: &mut Reader,
 ) -> Result<bool, CloseReason> {
-    let answered = async {
-        state.fewer_unanswered_than(1).await;
+    let responded = async {
+        state.fewer_in_flight_than(1).await;
         Ok(false)
     };
-    let has_next = future::or(answered, frames.begins(reader)).await;
+    let has_next = future::or(responded, frames.begins(reader)).await;
     if has_next.map_err(CloseReason::Io)? && planned.reason == Reason::Balance {
         let pause_max = if state.has_long_poll() {
             PAUSE_AFTER_POLL_MAX
         } else {
             PAUSE_MAX
         };
-        let answered = state.fewer_unanswered_than(1);
-        node.reactor.timeout(pause_max, answered).await;
+        let responded = state.fewer_in_flight_than(1);
+        node.reactor.timeout(pause_max, responded).await;
     }
     let is_ready = state.is_between_requests() && state.session.can_move();
     if !is_ready {

@@ -10,7 +10,7 @@ use ringlog_base::protocol::OnDisconnect;
 use ringlog_runtime::io::Writer;
 
 use super::{ConnectionState, Queued};
-use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::answer::{ReplyFuture, ResponseParts};
 use crate::server::call::lap;
 use crate::server::close_reason::CloseReason;
 use crate::server::node::Node;
@@ -84,7 +84,7 @@ async fn send_one_gather(
         clock,
         charge,
     } = first;
-    let mut answer = match on_disconnect {
+    let mut response = match on_disconnect {
         // Boxed, to keep the task of every connection small.
         _ if charge.is_listing() => {
             let unsent = &node.unsent_responses;
@@ -93,11 +93,11 @@ async fn send_one_gather(
         OnDisconnect::Cancel => future::or(reply, state.gone()).await?,
         _ => reply.await?,
     };
-    charge.keep_response(answer.size_beside_records());
+    charge.keep_response(response.size_beside_records());
     lap(node, &clock, Stage::ReplyQueue);
-    let mut answered = vec![(clock, charge)];
+    let mut responded = vec![(clock, charge)];
     let mut failed = None;
-    while !answer.has_deferred() && answer.ready_size() < GATHER_SIZE_MAX {
+    while !response.has_deferred() && response.ready_size() < GATHER_SIZE_MAX {
         // A listing must not take its turn and then wait for this send.
         let may_join = |next: &mut Queued| !next.charge.is_listing();
         let Some(mut next) = state.queue.borrow_mut().pop_front_if(may_join) else {
@@ -111,8 +111,8 @@ async fn send_one_gather(
             Some(Ok(more)) => {
                 next.charge.keep_response(more.size_beside_records());
                 lap(node, &next.clock, Stage::ReplyQueue);
-                answer.append(more);
-                answered.push((next.clock, next.charge));
+                response.append(more);
+                responded.push((next.clock, next.charge));
             }
             Some(Err(reason)) => {
                 failed = Some(reason);
@@ -120,32 +120,32 @@ async fn send_one_gather(
             }
         }
     }
-    send(node, state, answer, writer).await?;
-    for (clock, _) in &answered {
+    send(node, state, response, writer).await?;
+    for (clock, _) in &responded {
         lap(node, clock, Stage::Send);
         let clock = clock.get();
         node.shard
             .recorder()
             .request_finished(&clock, &state.client);
-        state.affinity.request_answered(&clock);
+        state.affinity.request_completed(&clock);
         clock.finish(node.shard.metrics(), clock.last_lap_at());
     }
-    failed.map_or(Ok(answered.len()), Err)
+    failed.map_or(Ok(responded.len()), Err)
 }
 
 /// Sends a response, window by window.
 async fn send(
     node: &Node,
     state: &ConnectionState,
-    mut answer: Answer,
+    mut response: ResponseParts,
     writer: &mut Writer,
 ) -> Result<(), CloseReason> {
     let deferred_read = &state.client.deferred_read;
     deferred_read.set(Duration::ZERO);
-    let mut reading_since = answer.has_deferred().then(|| node.reactor.now());
+    let mut reading_since = response.has_deferred().then(|| node.reactor.now());
     let budget = &node.response_memory;
     while let Some(mut window) =
-        future::or(answer.next_window(&node.shard, budget), state.gone()).await?
+        future::or(response.next_window(&node.shard, budget), state.gone()).await?
     {
         let now = reading_since.map_or(node.reactor.recent(), |_| node.reactor.now());
         deferred_read.update(|time| time + now.since(reading_since.unwrap_or(now)));
@@ -156,15 +156,15 @@ async fn send(
             Some(file) => {
                 let socket = (&mut *writer, state.session.security.tls.is_some());
                 let slice = &mut file.records.slice;
-                node.zero_copy.send(socket, &window.pieces, slice).await
+                node.zero_copy.send(socket, &window.chunks, slice).await
             }
-            None => writer.send(&window.pieces).await,
+            None => writer.send(&window.chunks).await,
         };
         state.is_sending.set(false);
         sent.map_err(CloseReason::Io)?;
         if let Some(file) = window.file.take() {
             size -= file.records.slice.size();
-            answer.continue_after(*file);
+            response.continue_after(*file);
         }
         let metrics = node.shard.metrics();
         metrics.count(Counter::SentBytes, size as u64);
@@ -176,6 +176,6 @@ async fn send(
     Ok(())
 }
 
-async fn poll_once(reply: &mut ReplyFuture) -> Option<Result<Answer, CloseReason>> {
+async fn poll_once(reply: &mut ReplyFuture) -> Option<Result<ResponseParts, CloseReason>> {
     future::poll_once(Pin::new(reply)).await
 }

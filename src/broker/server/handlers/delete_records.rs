@@ -53,8 +53,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let mut slots = slots.into_iter();
         let topics = asked.into_iter().map(|(name, partitions)| {
             let results = partitions.iter().map(|(&index, &offset)| {
-                let refused = slots.next().expect("a slot for each partition");
-                let result = match refused {
+                let rejected = slots.next().expect("a slot for each partition");
+                let result = match rejected {
                     Some(error) => Err(error),
                     None => deleted.next().expect("an answer for each item"),
                 };

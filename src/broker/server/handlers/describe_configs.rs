@@ -36,7 +36,7 @@ use ringlog_settings::config::{
 
 use super::config_access::{self, BROKER_LOGGER};
 use super::{logger_configs, replication_defaults};
-use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::answer::{ReplyFuture, ResponseParts};
 use crate::server::call::Call;
 use crate::server::call::authorization::AclOperation;
 use crate::server::close_reason::CloseReason;
@@ -57,7 +57,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let results = results(&call, &request).await?;
         call.lap(Stage::Handle);
         let frame = call.header.encode_describe_configs(&results)?;
-        Ok(Answer::with_deferred(frame, [], None))
+        Ok(ResponseParts::with_deferred(frame, [], None))
     }))
 }
 

@@ -26,17 +26,17 @@ use crate::server::call::authorization::{AclOperation, Resource};
 use crate::server::close_reason::CloseReason;
 
 /// The error for a partition, with a message if the whole topic is rejected.
-type Refused = (KafkaErrorCode, Option<String>);
+type Rejected = (KafkaErrorCode, Option<String>);
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeProducersRequest = call.decode(body)?;
     Ok(Box::pin(async move {
         let mut asked = Vec::new();
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         let mut seen = BTreeSet::new();
         for topic in &request.topics {
             for &number in &topic.partition_indexes {
-                refused.push(match find(&call, topic, number) {
+                rejected.push(match find(&call, topic, number) {
                     Ok(partition) if seen.insert(partition) => {
                         asked.push(partition);
                         None
@@ -46,18 +46,18 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                             "The partition appears more than once in the request.".to_owned();
                         Some((KafkaErrorCode::INVALID_REQUEST, Some(message)))
                     }
-                    Err(refused) => Some(refused),
+                    Err(rejected) => Some(rejected),
                 });
             }
         }
         let described = call.node.shard.describe_producers(asked).await;
         let mut described = described.ok_or(CloseReason::Stopping)?.into_iter();
-        let mut refused = refused.into_iter();
+        let mut rejected = rejected.into_iter();
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partition_indexes.iter().map(|&number| {
-                let refused = refused.next().expect("a slot for each partition");
-                let outcome = match refused {
-                    Some(refused) => Err(refused),
+                let rejected = rejected.next().expect("a slot for each partition");
+                let outcome = match rejected {
+                    Some(rejected) => Err(rejected),
                     None => described
                         .next()
                         .expect("an answer for each partition")
@@ -73,7 +73,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }))
 }
 
-fn find(call: &Call, topic: &TopicRequest, number: i32) -> Result<TopicIdPartition, Refused> {
+fn find(call: &Call, topic: &TopicRequest, number: i32) -> Result<TopicIdPartition, Rejected> {
     validate_topic_name(&topic.name)
         .map_err(|message| (KafkaErrorCode::INVALID_TOPIC_EXCEPTION, Some(message)))?;
     if !call.is_authorized(AclOperation::Read, Resource::Topic(&topic.name)) {
@@ -97,7 +97,7 @@ fn find(call: &Call, topic: &TopicRequest, number: i32) -> Result<TopicIdPartiti
 fn partition_response(
     call: &Call,
     number: i32,
-    outcome: Result<Vec<ProducerEntry>, Refused>,
+    outcome: Result<Vec<ProducerEntry>, Rejected>,
 ) -> PartitionResponse {
     let response = PartitionResponse::default().with_partition_index(number);
     match outcome {

@@ -24,7 +24,7 @@ use ringlog_machines::metadata::{
 };
 
 use super::topology::{NO_BROKER, Topology, broker_ids};
-use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::answer::{ReplyFuture, ResponseParts};
 use crate::server::call::Call;
 use crate::server::call::authorization::{AclOperation, Resource};
 use crate::server::close_reason::CloseReason;
@@ -34,7 +34,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     Ok(Box::pin(async move { answer(&call, &request) }))
 }
 
-fn answer(call: &Call, request: &DescribeTopicPartitionsRequest) -> Result<Answer, CloseReason> {
+fn answer(
+    call: &Call,
+    request: &DescribeTopicPartitionsRequest,
+) -> Result<ResponseParts, CloseReason> {
     let names = request.topics.iter().map(|topic| topic.name.to_string());
     let names: Vec<String> = names.collect();
     let cursor = request.cursor.as_ref().map(|cursor| TopicCursor {

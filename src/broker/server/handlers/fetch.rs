@@ -45,11 +45,11 @@ use ringlog_base::protocol::{
     CheckedBody, FetchResponseBody, PartitionTags, ResponsePartition, ResponseTopic, from_uuid,
 };
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_machines::fetch_session::{FetchContext, PartitionAnswer};
+use ringlog_machines::fetch_session::{FetchContext, PartitionSummary};
 
 use super::fetch_reading::{READ_COMMITTED, Reading, read_enough};
 use super::topology::LeaderHints;
-use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::answer::{ReplyFuture, ResponseParts};
 use crate::server::call::Call;
 use crate::server::call::authorization::{AclOperation, Resource};
 use crate::server::close_reason::CloseReason;
@@ -139,12 +139,12 @@ fn session_error(
     call: &Call,
     error: KafkaErrorCode,
     session_id: i32,
-) -> Result<Answer, CloseReason> {
+) -> Result<ResponseParts, CloseReason> {
     call.count_error(error);
     let mut parts = response(error, session_id, Vec::new());
     parts.throttle_time_ms = throttle_time_ms(call.quota.throttle_time);
     let frame = parts.encode(&call.header)?;
-    Ok(Answer::with_deferred(frame, [], None))
+    Ok(ResponseParts::with_deferred(frame, [], None))
 }
 
 fn answer(
@@ -152,8 +152,8 @@ fn answer(
     request: FetchRequest,
     reading: Reading,
     context: &FetchContext,
-) -> Result<Answer, CloseReason> {
-    let answers = reading.reads.iter().map(session_answer);
+) -> Result<ResponseParts, CloseReason> {
+    let replies = reading.reads.iter().map(session_summary);
     let version = call.header.api_version;
     let slots = reading.queries.iter().map(|query| {
         let quiet = query.filter(|it| reading.subscription.is_quiet(it));
@@ -165,10 +165,10 @@ fn answer(
             let shard = &call.node.shard;
             let is_follower = is_follower(call, &request);
             let owner = call.session.principal();
-            let id = shard.open_session(is_follower, owner, version, &request.topics, answers);
+            let id = shard.open_session(is_follower, owner, version, &request.topics, replies);
             (id, None)
         }
-        FetchContext::Incremental(fetch) => match fetch.finish_request(answers.zip(slots)) {
+        FetchContext::Incremental(fetch) => match fetch.finish_request(replies.zip(slots)) {
             Ok(selected) => (fetch.session_id(), Some(selected)),
             Err(error) => return session_error(call, error, fetch.session_id()),
         },
@@ -212,12 +212,15 @@ fn answer(
     let mut parts = response(KafkaErrorCode::NONE, session_id, topics);
     name_leaders(call, &mut parts);
     let frame = parts.encode(&call.header)?;
-    Ok(Answer::with_deferred(frame, deferred, Some(reading.memory)).for_follower(is_follower))
+    Ok(
+        ResponseParts::with_deferred(frame, deferred, Some(reading.memory))
+            .for_follower(is_follower),
+    )
 }
 
 /// Returns the part of a partition's result that a session stores.
-fn session_answer(read: &PartitionRead) -> PartitionAnswer {
-    PartitionAnswer {
+fn session_summary(read: &PartitionRead) -> PartitionSummary {
+    PartitionSummary {
         has_records: read.size_in_bytes() > 0,
         is_error: read.error.is_error(),
         // A redirection is sent whatever the session knows, as a divergence is.

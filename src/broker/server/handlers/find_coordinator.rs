@@ -24,7 +24,7 @@ use ringlog_machines::metadata::{
 };
 
 use super::topology::{BrokerNode, NO_BROKER, Topology};
-use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::answer::{ReplyFuture, ResponseParts};
 use crate::server::call::Call;
 use crate::server::call::authorization::{AclOperation, Resource};
 use crate::server::close_reason::CloseReason;
@@ -124,7 +124,7 @@ fn respond(
     key_type: i8,
     keys: Vec<StrBytes>,
     wants_shard: bool,
-) -> Result<Answer, CloseReason> {
+) -> Result<ResponseParts, CloseReason> {
     let topology = Topology::new(call);
     let message = (!matches!(key_type, GROUP | TRANSACTION | SHARE))
         .then(|| StrBytes::from_string(format!("unknown coordinator type {key_type}")));

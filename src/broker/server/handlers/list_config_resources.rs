@@ -12,7 +12,7 @@ use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::metadata::ConfigResourceType;
 
 use super::config_access::{BROKER_LOGGER, CLIENT_METRICS};
-use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::answer::{ReplyFuture, ResponseParts};
 use crate::server::call::Call;
 use crate::server::call::authorization::{AclOperation, Resource};
 use crate::server::close_reason::CloseReason;
@@ -32,7 +32,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     Ok(Box::pin(async move { answer(&call, &request) }))
 }
 
-fn answer(call: &Call, request: &ListConfigResourcesRequest) -> Result<Answer, CloseReason> {
+fn answer(call: &Call, request: &ListConfigResourcesRequest) -> Result<ResponseParts, CloseReason> {
     if !call.is_authorized(AclOperation::DescribeConfigs, Resource::Cluster) {
         let error = KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         call.count_error(error);

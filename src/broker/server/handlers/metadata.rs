@@ -34,7 +34,7 @@ use ringlog_machines::metadata::{
 
 use super::topology::{NO_BROKER, NoLeader, Topology, broker_ids};
 use crate::server::answer::metadata_listings::ListingKey;
-use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::answer::{ReplyFuture, ResponseParts};
 use crate::server::call::Call;
 use crate::server::call::authorization::{AclOperation, Resource};
 use crate::server::close_reason::CloseReason;
@@ -99,7 +99,7 @@ fn respond(
     request: &MetadataRequest,
     asked: Asked,
     created: AutoCreation,
-) -> Result<Answer, CloseReason> {
+) -> Result<ResponseParts, CloseReason> {
     // Brokers and leaders come from one image, so every leader is a listed broker.
     let topology = Topology::new(call);
     let mut topics = match asked {
@@ -143,7 +143,7 @@ fn all_topics(
     call: &Call,
     request: &MetadataRequest,
     topology: &Topology,
-) -> Result<Answer, CloseReason> {
+) -> Result<ResponseParts, CloseReason> {
     let (image, cache) = (&topology.image, &call.node.listings.cache);
     let permissions = image.topics().map(|it| {
         let is_visible = call.is_permitted(AclOperation::Describe, Resource::Topic(&it.name));
@@ -159,14 +159,14 @@ fn all_topics(
         topics: permissions.collect(),
     };
     let is_shared = topology.follows_image();
-    if is_shared && let Some(answer) = cache.get(image, &key, call.header.correlation_id) {
+    if is_shared && let Some(reply) = cache.get(image, &key, call.header.correlation_id) {
         topology.count_lookup(|| false);
         call.node
             .shard
             .metrics()
             .count_one(Counter::MetadataCacheHits);
         call.lap(Stage::Handle);
-        return Ok(answer);
+        return Ok(reply);
     }
     let topics = image
         .topics()
@@ -262,12 +262,12 @@ fn refused(call: &Call, request: &MetadataRequest) -> MetadataResponse {
 
 fn by_id(call: &Call, topology: &Topology, ids: &BTreeSet<TopicId>) -> Vec<MetadataResponseTopic> {
     let image = &topology.image;
-    let answers = ids.iter().map(|&topic_id| match image.topic(topic_id) {
+    let responses = ids.iter().map(|&topic_id| match image.topic(topic_id) {
         Some(found) if may_describe(call, &found.name) => topic_response(call, topology, found),
         Some(_) => unknown(None, topic_id, KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED),
         None => unknown(None, topic_id, KafkaErrorCode::UNKNOWN_TOPIC_ID),
     });
-    answers.collect()
+    responses.collect()
 }
 
 /// The requested names, after the missing topics among them have been created.
@@ -312,7 +312,7 @@ async fn auto_create(
 }
 
 fn by_name(call: &Call, topology: &Topology, names: AutoCreation) -> Vec<MetadataResponseTopic> {
-    let answers = names.allowed.into_iter().map(|name| {
+    let responses = names.allowed.into_iter().map(|name| {
         if let Some(found) = topology.image.topic_by_name(&name) {
             return topic_response(call, topology, found);
         }
@@ -334,7 +334,7 @@ fn by_name(call: &Call, topology: &Topology, names: AutoCreation) -> Vec<Metadat
         let error = KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED;
         unknown(Some(name), TopicId::ZERO, error).with_is_internal(false)
     });
-    answers.chain(denied).collect()
+    responses.chain(denied).collect()
 }
 
 /// Returns the error for a missing topic, depending on whether its name is valid.

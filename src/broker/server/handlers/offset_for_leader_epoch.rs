@@ -45,8 +45,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let mut slots = slots.into_iter();
         let topics = request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
-                let refused = slots.next().expect("a slot for each partition");
-                let end = match refused {
+                let rejected = slots.next().expect("a slot for each partition");
+                let end = match rejected {
                     Some(error) => Err(error),
                     None => ends.next().expect("an answer for each item"),
                 };

@@ -56,7 +56,7 @@ use ringlog_machines::partition::{Isolation, OffsetSpec};
 
 use super::produce_transaction::{report, transaction_of};
 use super::topology::LeaderHints;
-use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::answer::{ReplyFuture, ResponseParts};
 use crate::server::call::Call;
 use crate::server::call::authorization::{AclOperation, Resource};
 use crate::server::close_reason::{CloseReason, malformed};
@@ -444,7 +444,7 @@ impl Rejections {
 }
 
 impl Response {
-    fn encode(self, call: &Call, entries: &[ProduceEntry]) -> Result<Answer, CloseReason> {
+    fn encode(self, call: &Call, entries: &[ProduceEntry]) -> Result<ResponseParts, CloseReason> {
         if self.acks == ACKS_NONE {
             return close_on_error(call, entries);
         }
@@ -479,7 +479,7 @@ impl Response {
 }
 
 /// Ends a request with `acks=0`.
-fn close_on_error(call: &Call, entries: &[ProduceEntry]) -> Result<Answer, CloseReason> {
+fn close_on_error(call: &Call, entries: &[ProduceEntry]) -> Result<ResponseParts, CloseReason> {
     let mut first_error = None;
     for entry in entries.iter().filter(|it| it.success().is_none()) {
         first_error.get_or_insert(count_failure(call, entry).error.code());
@@ -487,7 +487,7 @@ fn close_on_error(call: &Call, entries: &[ProduceEntry]) -> Result<Answer, Close
     let describe = |code| format!("{} ({code})", error_name(code));
     match first_error {
         Some(code) => Err(CloseReason::UnacknowledgedProduce(describe(code))),
-        None => Ok(Answer::default()),
+        None => Ok(ResponseParts::default()),
     }
 }
 

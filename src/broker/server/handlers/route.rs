@@ -6,7 +6,7 @@ use ringlog_base::protocol::{APIS, Api, CheckedBody};
 use ringlog_base::types::KafkaErrorCode;
 
 use super::{api_versions, describe_cluster, produce, sasl_authenticate};
-use crate::server::answer::{Answer, ReplyFuture, ready};
+use crate::server::answer::{ReplyFuture, ResponseParts, ready};
 use crate::server::call::Call;
 use crate::server::close_reason::{CloseReason, malformed};
 use crate::server::response_memory::unsent::ResponseClass;
@@ -137,7 +137,7 @@ impl Call {
     pub(super) fn finish<T: Encodable + HeaderVersion>(
         &self,
         response: &T,
-    ) -> Result<Answer, CloseReason> {
+    ) -> Result<ResponseParts, CloseReason> {
         self.lap(Stage::Handle);
         self.encode(response)
     }
@@ -146,7 +146,7 @@ impl Call {
     pub(super) fn encode<T: Encodable + HeaderVersion>(
         &self,
         response: &T,
-    ) -> Result<Answer, CloseReason> {
+    ) -> Result<ResponseParts, CloseReason> {
         Ok(self.header.encode_response(response)?.into())
     }
 
@@ -160,8 +160,8 @@ impl Call {
     }
 
     /// Counts a complete response from now on, and wraps it.
-    pub(super) fn queue(&self, answer: Answer) -> ReplyFuture {
-        self.charge.set_response_size(answer.size());
-        ready(answer)
+    pub(super) fn queue(&self, response: ResponseParts) -> ReplyFuture {
+        self.charge.set_response_size(response.size());
+        ready(response)
     }
 }

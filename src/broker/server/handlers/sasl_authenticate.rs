@@ -41,11 +41,11 @@ pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture,
             call.reply_now(&response)
         }
         Err(message) => {
-            let answer = call.finish(&failure(
+            let reply = call.finish(&failure(
                 KafkaErrorCode::SASL_AUTHENTICATION_FAILED,
                 message,
             ))?;
-            Ok(delayed(&call.node, &call.session, answer))
+            Ok(delayed(&call.node, &call.session, reply))
         }
     }
 }

@@ -34,7 +34,7 @@ use ringlog_base::protocol::messages::share_fetch_response::{
 };
 use ringlog_base::protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use ringlog_base::protocol::{
-    CheckedBody, RecordPieces, encode_share_fetch_response, from_uuid, to_uuid,
+    CheckedBody, RecordChunks, encode_share_fetch_response, from_uuid, to_uuid,
 };
 use ringlog_base::types::{KafkaErrorCode, Monotonic, ShardId, TopicIdPartition};
 use ringlog_machines::coordinator::Failure;
@@ -44,7 +44,7 @@ use ringlog_settings::config::ShareGroupSettings;
 use super::group_access::message_of;
 use super::share_requests::{self, AcknowledgementBatches, check_partition, leader_for};
 use super::topology::LeaderHints;
-use crate::server::answer::{Answer, ReplyFuture};
+use crate::server::answer::{ReplyFuture, ResponseParts};
 use crate::server::call::Call;
 use crate::server::close_reason::CloseReason;
 use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
@@ -173,7 +173,11 @@ async fn interrupted(call: &Call) {
     future::or(call.node.stopping(), call.charge.wanted()).await;
 }
 
-async fn fail(call: Call, failure: Failure, wait_time: Duration) -> Result<Answer, CloseReason> {
+async fn fail(
+    call: Call,
+    failure: Failure,
+    wait_time: Duration,
+) -> Result<ResponseParts, CloseReason> {
     // Consumers retry this error without a pause.
     if failure.error == KafkaErrorCode::SHARE_SESSION_LIMIT_REACHED {
         let reactor = &call.node.reactor;
@@ -335,13 +339,13 @@ fn respond(
     outcomes: Outcomes,
     settings: ShareGroupSettings,
     memory: Option<Reservation>,
-) -> Result<Answer, CloseReason> {
+) -> Result<ResponseParts, CloseReason> {
     let mut topics: Vec<ShareFetchableTopicResponse> = Vec::new();
     let (mut records, mut deferred) = (Vec::with_capacity(outcomes.len()), Vec::new());
     let mut hints = LeaderHints::default();
     for (key, mut outcome) in outcomes {
-        records.push(RecordPieces {
-            pieces: std::mem::take(&mut outcome.records.batches),
+        records.push(RecordChunks {
+            chunks: std::mem::take(&mut outcome.records.batches),
             gap_size: outcome.records.deferred.map_or(0, |it| it.size),
         });
         deferred.extend(outcome.records.deferred.map(DeferredRecords::Range));
@@ -368,7 +372,7 @@ fn respond(
         .with_responses(topics)
         .with_node_endpoints(endpoints.collect());
     let frame = encode_share_fetch_response(&call.header, &response, &records)?;
-    Ok(Answer::with_deferred(frame, deferred, memory))
+    Ok(ResponseParts::with_deferred(frame, deferred, memory))
 }
 
 fn partition_data(

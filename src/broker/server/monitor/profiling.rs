@@ -87,8 +87,8 @@ impl Monitor {
         query: &str,
         peer: Option<SocketAddr>,
     ) -> Response {
-        if let Err(refusal) = self.check_profiling_access(peer) {
-            return refusal;
+        if let Err(rejection) = self.check_profiling_access(peer) {
+            return rejection;
         }
         let response = match path {
             "/profile/start" => self.start_page(query).await,

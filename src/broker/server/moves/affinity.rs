@@ -29,7 +29,7 @@ impl Affinity {
         }
     }
 
-    pub(in crate::server) fn request_answered(&self, clock: &StageClock) {
+    pub(in crate::server) fn request_completed(&self, clock: &StageClock) {
         if clock.api_key() == Api::Fetch.code() {
             self.has_fetched.set(true);
         } else if clock.api_key() == Api::Produce.code() {
@@ -74,7 +74,7 @@ mod tests {
         };
         clock.set_subject(partition, partition_count);
         clock.set_owner(ShardId(owner), None);
-        (0..times).for_each(|_| affinity.request_answered(&clock));
+        (0..times).for_each(|_| affinity.request_completed(&clock));
     }
 
     fn destination_after(interruption: impl Fn(&Affinity)) -> Option<ShardId> {

@@ -22,10 +22,10 @@ const REQUEST_MEMORY_DIVISOR: usize = 2;
 
 /// The listings of a class that are built at a time. All can be added to a limit that is just
 /// reached.
-const TURN_COUNT: usize = 2;
+const PERMIT_COUNT: usize = 2;
 
 /// A listing that waits for a hung disk or another node holds up the others at most this long.
-const TURN_TIME_MAX: Duration = Duration::from_millis(500);
+const PERMIT_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// How long a client may read nothing while the limit is exceeded.
 const STALL_TIME_MAX: Duration = Duration::from_secs(2);
@@ -84,8 +84,8 @@ pub(in crate::server) struct UnsentResponses {
     weight: Cell<usize>,
     /// Notified when the weight crosses the limit.
     crossed: Notify,
-    listing_turns: Semaphore,
-    metadata_turns: Semaphore,
+    listing_permits: Semaphore,
+    metadata_permits: Semaphore,
     /// When the oldest listing that now waits for memory began to wait for its turn.
     waiting_since: Cell<Option<Monotonic>>,
 }
@@ -97,8 +97,8 @@ impl UnsentResponses {
             size: Cell::new(0),
             weight: Cell::new(0),
             crossed: Notify::new(),
-            listing_turns: Semaphore::new(TURN_COUNT),
-            metadata_turns: Semaphore::new(TURN_COUNT),
+            listing_permits: Semaphore::new(PERMIT_COUNT),
+            metadata_permits: Semaphore::new(PERMIT_COUNT),
             waiting_since: Cell::new(None),
         }
     }
@@ -143,8 +143,8 @@ impl UnsentResponses {
     ) -> T {
         let began = reactor.recent();
         let turn = match class {
-            ResponseClass::LargeMetadata => self.metadata_turns.acquire(1).await,
-            _ => self.listing_turns.acquire(1).await,
+            ResponseClass::LargeMetadata => self.metadata_permits.acquire(1).await,
+            _ => self.listing_permits.acquire(1).await,
         };
         while self.is_exceeded() {
             let earliest = self.waiting_since.get().map_or(began, |it| it.min(began));
@@ -153,7 +153,7 @@ impl UnsentResponses {
         }
         self.waiting_since.set(None);
         let give_up_turn = async move {
-            reactor.sleep(TURN_TIME_MAX).await;
+            reactor.sleep(PERMIT_TIME_MAX).await;
             drop(turn);
             future::pending().await
         };
@@ -235,7 +235,7 @@ mod tests {
             assert_eq!(future::poll_once(&mut all).await, None);
             let metadata = unsent.in_turn(&reactor, ResponseClass::LargeMetadata, ready(()));
             assert_eq!(future::poll_once(metadata).await, Some(()));
-            assert_eq!(reactor.timeout(2 * TURN_TIME_MAX, all).await, Some(()));
+            assert_eq!(reactor.timeout(2 * PERMIT_TIME_MAX, all).await, Some(()));
         });
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ringlog_base::metrics::Counter;
 use ringlog_clients::client::ClientSecurity;
-use ringlog_control::quorum::{QuorumSecurity, Refusal};
+use ringlog_control::quorum::{QuorumSecurity, Rejection};
 use ringlog_runtime::io::Reactor;
 use ringlog_settings::config::{BrokerConfig, SecurityProtocol};
 use ringlog_settings::security::SecurityError;
@@ -139,19 +139,19 @@ impl<'a> SecurityLoader<'a> {
             None => ListenerSecurity::default(),
         };
         let (audit, is_plaintext) = (audit.clone(), listener.is_plaintext());
-        let report = move |now, peer: SocketAddr, refusal: Refusal<'_>| match refusal {
-            Refusal::Unauthenticated { .. } if is_plaintext => {}
-            Refusal::Unauthenticated { reason } => {
+        let report = move |now, peer: SocketAddr, rejection: Rejection<'_>| match rejection {
+            Rejection::Unauthenticated { .. } if is_plaintext => {}
+            Rejection::Unauthenticated { reason } => {
                 audit.authentication_failed(now, peer, &name, None, reason);
             }
-            Refusal::Unauthorized { principal } => {
+            Rejection::Unauthorized { principal } => {
                 audit.cluster_action_denied(now, principal, peer)
             }
         };
         let quorum = QuorumSecurity {
             listener,
             credentials,
-            on_refusal: Some(Arc::new(report)),
+            on_rejection: Some(Arc::new(report)),
         };
         Ok((ClientSecurity::new(to_brokers.tls, to_brokers.sasl), quorum))
     }

@@ -110,7 +110,7 @@ impl Shard {
     ) -> Result<Opened, ShardError> {
         let opened = self.try_open(claimed.0, sockets).await;
         if opened.is_err() {
-            self.core.failures_noted().await;
+            self.core.failures_recorded().await;
         }
         opened
     }
@@ -262,7 +262,7 @@ async fn start_single_node(
     }
     driver.catch_up(opened.ahead).await?;
     if let Some(epoch) = driver.controller().latest_epoch() {
-        latest_epoch::note(core, epoch).await;
+        latest_epoch::persist(core, epoch).await;
     }
     core.reactor().spawn(driver.run()).detach();
     Ok(opened.partition_count)
@@ -283,13 +283,13 @@ async fn register(
         credentials.extend(bootstrap::from_variables(core).await);
         driver.bootstrap(first_release, credentials).await?;
     }
-    let noted = latest_epoch::noted(core).await;
-    let is_outdated = noted > driver.controller().latest_epoch();
+    let recorded = latest_epoch::persisted(core).await;
+    let is_outdated = recorded > driver.controller().latest_epoch();
     if restore::must_pause(core, driver.controller().image(), is_outdated).await {
         let records = driver.controller().pause_restored_mirrors();
         driver.commit(&records).await?;
     }
-    let is_behind = noted.is_some_and(|epoch| driver.recall_epoch(epoch));
+    let is_behind = recorded.is_some_and(|epoch| driver.recall_epoch(epoch));
     let mut incarnation_id = [0; 16];
     incarnation_id[..8].copy_from_slice(&core.reactor().random().to_be_bytes());
     incarnation_id[8..].copy_from_slice(&core.reactor().random().to_be_bytes());
@@ -386,7 +386,7 @@ async fn watch_journals(core: Rc<Core>, index: usize, directory: LogDirectory) {
 /// Stops this shard's logs and returns their checkpoint entries. A failed directory that the broker
 /// can do without contributes none.
 async fn stop_logs(core: Rc<Core>) -> Result<EntriesByDirectory, ShardError> {
-    core.features().tell(|it| it.stop(&core));
+    core.features().notify(|it| it.stop(&core));
     if core.is_cluster() {
         core.stop_replication().await;
     }

@@ -7,10 +7,10 @@ use ringlog_machines::coordinator::MemoryBudget;
 use ringlog_runtime::io::MeshBuilder;
 use ringlog_runtime::io::store::{self, ObjectStore};
 use ringlog_settings::config::BrokerConfig;
-use ringlog_storage::log::Landmarks;
+use ringlog_storage::log::CoveragePoints;
 
 use crate::shard::balance::RandomMoves;
-use crate::shard::kernel::broken_promise::Broken;
+use crate::shard::kernel::broken_guarantee::Broken;
 use crate::shard::kernel::calls::Message;
 use crate::shard::kernel::image_log::ImageLog;
 use crate::shard::kernel::plan::KernelPlan;
@@ -72,11 +72,11 @@ impl ShardPlan {
     }
 
     /// For simulations only: sets the injected bugs and the coverage points to count.
-    pub fn instrumented(mut self, broken: Broken, landmarks: Landmarks) -> ShardPlan {
+    pub fn instrumented(mut self, broken: Broken, coverage: CoveragePoints) -> ShardPlan {
         self.kernel.broken = broken;
         self.kernel.cleaner.broken = broken.cleaning;
         self.kernel.journals.broken = broken.journal;
-        self.kernel.landmarks = landmarks;
+        self.kernel.coverage = coverage;
         self
     }
 

@@ -122,7 +122,7 @@ impl Attempt<'_> {
             step.arrivals.put(target, replicas);
             replies.push(self.core.ask(target, |core: &Rc<Core>, to| {
                 steps::attach(core);
-                core.answer(to, ());
+                core.send_reply(to, ());
             }));
         }
         for reply in replies {
@@ -206,7 +206,7 @@ impl Attempt<'_> {
             let outcome = Arc::clone(&outcome);
             replies.push(self.core.ask(shard, move |core: &Rc<Core>, to| {
                 steps::resume(core, &outcome, reason);
-                core.answer(to, ());
+                core.send_reply(to, ());
             }));
         }
         for reply in replies {

@@ -119,12 +119,12 @@ impl Feature for Balance {
     fn work_arrived(&self, core: &Core) {
         let here = core.reactor().shard();
         if self.seems_idle.take() && here != ShardId(0) {
-            core.tell(ShardId(0), move |core| {
+            core.notify(ShardId(0), move |core| {
                 Balance::of(core).working.borrow_mut().insert(here);
             });
         }
         if overload::check(core) {
-            core.tell(ShardId(0), move |core| {
+            core.notify(ShardId(0), move |core| {
                 Balance::of(core).overloaded.borrow_mut().insert(here);
                 Balance::of(core).overload_reported.notify_all();
             });
@@ -227,7 +227,7 @@ async fn measure(core: &Rc<Core>, asked: BTreeSet<ShardId>) -> Vec<Option<ShardL
         (
             shard,
             core.ask(shard, |core: &Rc<Core>, to| {
-                core.answer(to, measure_load(core))
+                core.send_reply(to, measure_load(core))
             }),
         )
     };

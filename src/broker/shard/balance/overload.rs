@@ -84,7 +84,7 @@ pub(super) fn check(core: &Core) -> bool {
         .then(|| watch.end_window(now, core.reactor().foreground_time().unwrap_or_default()));
     core.report_work_from(watch.began_at + WINDOW);
     if verdict == Some(Verdict::Busy) {
-        core.tell(core.reactor().shard(), move |core| {
+        core.notify(core.reactor().shard(), move |core| {
             if let Some(watch) = Balance::of(core).overload.borrow_mut().as_mut() {
                 watch.has_queue |= core.reactor().now().since(now) >= QUEUE_DELAY_MIN;
             }

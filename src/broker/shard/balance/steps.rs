@@ -58,7 +58,7 @@ pub(super) fn prepare(core: &Rc<Core>, to: ReplyTo<Results<()>>, moves: Vec<Move
         if limits.preparation.is_zero() {
             check_no_request(core, of)?;
         }
-        core.features().tell(|it| it.set_leaving(&replica, true));
+        core.features().notify(|it| it.set_leaving(&replica, true));
         replica.log().begin_leaving();
         // The journal's task runs after all these requests, so they share one release.
         try_leave_journals(core, of);
@@ -66,7 +66,7 @@ pub(super) fn prepare(core: &Rc<Core>, to: ReplyTo<Results<()>>, moves: Vec<Move
     };
     let begun: Results<()> = moves.into_iter().map(|of| (of, begin(of))).collect();
     if limits.preparation.is_zero() {
-        return core.answer(to, begun);
+        return core.send_reply(to, begun);
     }
     let deadline = core.reactor().now() + limits.preparation;
     reply_later(core, to, async move |core| {
@@ -103,7 +103,7 @@ pub(super) fn hold(core: &Rc<Core>, to: ReplyTo<bool>, step: HoldStep) {
     } = step;
     let commands_since = core.move_delays().commands_since();
     if commands_since.is_some_and(|it| core.reactor().now().since(it) > COMMAND_TIME_MAX) {
-        return core.answer(to, false);
+        return core.send_reply(to, false);
     }
     core.hold(group, hold);
     Balance::of(core).arrivals.replace(Some((arrivals, reason)));
@@ -196,7 +196,7 @@ pub(super) fn resume(core: &Rc<Core>, outcome: &Outcome, reason: Reason) {
         .iter()
         .filter_map(|it| core.replica(&it.0.partition))
     {
-        core.features().tell(|it| it.set_leaving(&replica, false));
+        core.features().notify(|it| it.set_leaving(&replica, false));
         replica.log().cancel_leaving();
         if !replica.is_leader() && core.is_established(replica.partition()) {
             core.assign_role(&replica);
@@ -211,7 +211,7 @@ fn reply_later<T: Send + 'static>(
     work: impl AsyncFnOnce(Rc<Core>) -> T + 'static,
 ) {
     let serving = Rc::clone(core);
-    let running = async move { serving.answer(to, work(Rc::clone(&serving)).await) };
+    let running = async move { serving.send_reply(to, work(Rc::clone(&serving)).await) };
     core.reactor().spawn(running).detach();
 }
 

@@ -17,7 +17,7 @@ use super::loader::Queued;
 use super::node::ClusterNode;
 use super::watch::Watches;
 use crate::shard::kernel::core::Core;
-use crate::shard::single_node::controller_log::{RECORDS_SIZE_MAX, descriptor_refusal};
+use crate::shard::single_node::controller_log::{RECORDS_SIZE_MAX, descriptor_rejection};
 use crate::shard::startup::bootstrap;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
@@ -238,7 +238,8 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
         .filter(|it| is_new_replica(core, it))
         .count();
     let is_for_coordinator = is_automatic && decision.records.iter().any(is_coordinator_topic);
-    let reply = match descriptor_refusal(core, controller.image(), own_count, is_for_coordinator) {
+    let reply = match descriptor_rejection(core, controller.image(), own_count, is_for_coordinator)
+    {
         Some(text) => match decision.reply {
             ClusterReply::Base(reply) => {
                 ClusterReply::Base(reply.refused(KafkaErrorCode::POLICY_VIOLATION, &text))

@@ -58,10 +58,10 @@ impl ClusterNode {
         request: &NodeRequest,
         timeout: Duration,
     ) -> Result<NodeReply, QuorumError> {
-        let refused = |error: serde_json::Error| QuorumError::Refused(error.to_string());
-        let request = serde_json::to_vec(request).map_err(refused)?;
+        let rejected = |error: serde_json::Error| QuorumError::Refused(error.to_string());
+        let request = serde_json::to_vec(request).map_err(rejected)?;
         let reply = self.quorum.call(request.into(), timeout).await?;
-        serde_json::from_slice(&reply).map_err(refused)
+        serde_json::from_slice(&reply).map_err(rejected)
     }
 
     async fn control(
@@ -116,7 +116,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo<Decided>, request: Cl
     let asking = Rc::clone(core);
     let forward = async move {
         let reply = node.control(&asking, request).await;
-        asking.answer(to, reply);
+        asking.send_reply(to, reply);
     };
     core.reactor().spawn(forward).detach();
 }
@@ -132,7 +132,7 @@ pub(in crate::shard) fn start_quorum(
             true => Err(KafkaErrorCode::REQUEST_TIMED_OUT),
             false => Ok(of_single_node(core, &request)),
         };
-        return core.answer(to, reply);
+        return core.send_reply(to, reply);
     };
     let asking = Rc::clone(core);
     let forward = async move {
@@ -141,7 +141,7 @@ pub(in crate::shard) fn start_quorum(
             _ => VOTER_CHANGE_TIME_MAX,
         };
         let reply = node.quorum.admin(request, timeout).await;
-        asking.answer(to, reply.map_err(|it| error_code(&it)));
+        asking.send_reply(to, reply.map_err(|it| error_code(&it)));
     };
     core.reactor().spawn(forward).detach();
 }

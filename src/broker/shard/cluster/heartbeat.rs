@@ -53,8 +53,8 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
         let own_id = core.config().node_id;
         let awaits_drain = heartbeat.health.slow.iter().any(|it| it.node_id == own_id)
             && image.degradation(own_id).is_none();
-        let is_answered = send(&core, &node, heartbeat).await;
-        if !is_answered {
+        let has_response = send(&core, &node, heartbeat).await;
+        if !has_response {
             drain::give_up(&core, &node);
         }
         let is_silent = node.has_lost_controller(&core);
@@ -64,7 +64,7 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
                 node.quorum.waiting_reason()
             );
         }
-        let is_waiting = !is_answered || lacks_reports || awaits_drain || !image.is_active(own_id);
+        let is_waiting = !has_response || lacks_reports || awaits_drain || !image.is_active(own_id);
         let interval = match is_waiting {
             true => config.heartbeat_interval.min(INTERVAL_WHILE_WAITING),
             false => config.heartbeat_interval,
@@ -139,7 +139,8 @@ async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> 
     }
     node.heard_at.set(core.reactor().now());
     if !is_fenced && node.published_index.get() >= index {
-        core.features().tell(|it| it.metadata_was_current(sent_at));
+        core.features()
+            .notify(|it| it.metadata_was_current(sent_at));
     }
     if should_shut_down && node.phase.get() == Phase::ShuttingDown {
         // Waiting producers are then sent to the new leaders instead of timing out.

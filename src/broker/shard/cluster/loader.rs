@@ -70,8 +70,8 @@ impl Loader {
     }
 
     async fn decide(&self, request: &[u8]) -> Result<Bytes, QuorumError> {
-        let refused = |error| QuorumError::Refused(format!("unsupported request: {error}"));
-        let request: NodeRequest = serde_json::from_slice(request).map_err(refused)?;
+        let rejected = |error| QuorumError::Refused(format!("unsupported request: {error}"));
+        let request: NodeRequest = serde_json::from_slice(request).map_err(rejected)?;
         if let NodeRequest::Control(ClusterRequest::Heartbeat(heartbeat)) = &request {
             // At once, because a busy controller must not make a broker look dead.
             let now = self
@@ -90,7 +90,7 @@ impl Loader {
         let caller = Some(caller);
         self.enqueue(Queued { request, caller });
         let reply = reply.await.ok_or(QuorumError::TimedOut)??;
-        Ok(serde_json::to_vec(&reply).map_err(refused)?.into())
+        Ok(serde_json::to_vec(&reply).map_err(rejected)?.into())
     }
 }
 

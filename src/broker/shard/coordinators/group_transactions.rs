@@ -65,7 +65,7 @@ fn status(
 }
 
 fn fail(core: &Core, to: ReplyTo<Outcome<GroupCoordinator>>, error: KafkaErrorCode) {
-    core.answer(to, Err(error.into()));
+    core.send_reply(to, Err(error.into()));
 }
 
 struct Commit {
@@ -131,11 +131,11 @@ pub(in crate::shard) fn end(
     let host = GroupCoordinators::of(core).hosts.get(&partition);
     let status = (host.as_ref()).and_then(|host| status(core, host, marker.producer_id).ok());
     let Some((host, status)) = host.zip(status) else {
-        return core.answer(to, Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER));
+        return core.send_reply(to, Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER));
     };
     match host.replica.admit_marker(&marker, status) {
         Ok(true) => {}
-        outcome => return core.answer(to, outcome.map(drop)),
+        outcome => return core.send_reply(to, outcome.map(drop)),
     }
     let request = GroupRequest {
         group_id: StrBytes::new(),

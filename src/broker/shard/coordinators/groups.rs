@@ -142,7 +142,7 @@ pub(in crate::shard) fn start(
             },
             request,
         ),
-        None => core.answer(to, Err(KafkaErrorCode::NOT_COORDINATOR.into())),
+        None => core.send_reply(to, Err(KafkaErrorCode::NOT_COORDINATOR.into())),
     }
 }
 

@@ -135,7 +135,7 @@ impl<M: StateMachine> Host<M> {
     ) {
         let mut callers = self.callers.borrow_mut();
         for (_, caller) in callers.extract_if(.., |_, caller| is_rejected(caller)) {
-            core.answer(caller.to, Err(KafkaErrorCode::NOT_COORDINATOR.into()));
+            core.send_reply(caller.to, Err(KafkaErrorCode::NOT_COORDINATOR.into()));
         }
     }
 
@@ -149,7 +149,7 @@ impl<M: StateMachine> Host<M> {
             Phase::Active(_) => None,
         };
         if let Some(error) = error {
-            return core.answer(caller.to, Err(error.into()));
+            return core.send_reply(caller.to, Err(error.into()));
         }
         let token = self.next_token.replace(self.next_token.get() + 1);
         self.callers.borrow_mut().insert(token, caller);
@@ -204,7 +204,7 @@ impl<M: StateMachine> Host<M> {
         }
         while let Some((token, outcome)) = runtime.next_response() {
             if let Some(caller) = self.callers.borrow_mut().remove(&token) {
-                core.answer(caller.to, outcome);
+                core.send_reply(caller.to, outcome);
             }
         }
         if runtime.has_batch() {

@@ -83,7 +83,7 @@ impl<M: StateMachine> Hosts<M> {
     ) {
         match self.get(&partition) {
             Some(host) => host.handle(core, Caller::new(to), request),
-            None => core.answer(to, Err(KafkaErrorCode::NOT_COORDINATOR.into())),
+            None => core.send_reply(to, Err(KafkaErrorCode::NOT_COORDINATOR.into())),
         }
     }
 }

@@ -22,8 +22,8 @@ const READ_RETRIES_MAX: usize = 10;
 const READ_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A load lets other tasks run after this many records, or bytes of their values.
-const RECORDS_PER_TURN: u64 = 1024;
-const BYTES_PER_TURN: usize = 128 << 10;
+const RECORDS_PER_YIELD: u64 = 1024;
+const BYTES_PER_YIELD: usize = 128 << 10;
 
 /// The most that a batch may expand to, and the most that is decompressed on the shard's thread.
 const RECORDS_SIZE_MAX: usize = 128 << 20;
@@ -35,7 +35,7 @@ const LOADS_MAX: usize = 4;
 #[derive(Clone)]
 pub(in crate::shard) struct LoadOptions {
     /// Limits the loads, and so the read buffers, of one shard.
-    turns: DirectoryPermits,
+    permits: DirectoryPermits,
     read_size: usize,
     commit_timeout: Duration,
 }
@@ -43,7 +43,7 @@ pub(in crate::shard) struct LoadOptions {
 impl LoadOptions {
     pub(in crate::shard) fn new(read_size: usize, commit_timeout: Duration) -> LoadOptions {
         LoadOptions {
-            turns: DirectoryPermits::new(LOADS_MAX),
+            permits: DirectoryPermits::new(LOADS_MAX),
             read_size,
             commit_timeout,
         }
@@ -125,14 +125,14 @@ async fn read_log<L: Loader<Machine: 'static>>(
 ) -> Result<(), LoadError> {
     let log = host.replica.log();
     let (mut next_offset, mut retries) = (0, 0);
-    let mut turn = None;
+    let mut permit = None;
     loop {
         let offset = log.state().log_start_offset.max(next_offset);
         if offset >= end_bound || host.is_unloaded() {
             return Ok(());
         }
-        if turn.is_none() {
-            turn = Some(options.turns.of(log).acquire(1).await);
+        if permit.is_none() {
+            permit = Some(options.permits.of(log).acquire(1).await);
         }
         let request = ReadRequest {
             offset,
@@ -142,7 +142,7 @@ async fn read_log<L: Loader<Machine: 'static>>(
         match log.read_cold(request).await {
             Ok(read) if read.next_offset <= offset => return Err(LoadError::Missing(offset)),
             Ok(read) => {
-                replay_batches(core.reactor(), replay, offset, read.pieces).await?;
+                replay_batches(core.reactor(), replay, offset, read.chunks).await?;
                 next_offset = read.next_offset;
             }
             Err(error @ (LogError::Corrupt { .. } | LogError::Closed)) => {
@@ -151,7 +151,7 @@ async fn read_log<L: Loader<Machine: 'static>>(
             }
             Err(error) if retries == READ_RETRIES_MAX => return Err(error.into()),
             Err(_) => {
-                (retries, turn) = (retries + 1, None);
+                (retries, permit) = (retries + 1, None);
                 core.reactor().sleep(READ_RETRY_INTERVAL).await;
             }
         }
@@ -162,11 +162,11 @@ async fn replay_batches<L: Loader>(
     reactor: &Reactor,
     replay: &mut Replay<L>,
     offset: Offset,
-    pieces: Vec<Bytes>,
+    chunks: Vec<Bytes>,
 ) -> Result<(), LoadError> {
-    let bytes = match <[Bytes; 1]>::try_from(pieces) {
+    let bytes = match <[Bytes; 1]>::try_from(chunks) {
         Ok([one]) => one,
-        Err(pieces) => pieces.concat().into(),
+        Err(chunks) => chunks.concat().into(),
     };
     let mut batches = BatchIter::new(&bytes, CrcCheck::Verify);
     let mut decompressor = Decompressor::new();
@@ -181,7 +181,8 @@ async fn replay_batches<L: Loader>(
             let record = record.map_err(corrupt)?;
             replay.record(header, &record).map_err(corrupt)?;
             turn_size += record.value.map_or(0, <[u8]>::len);
-            if replay.record_count.is_multiple_of(RECORDS_PER_TURN) || turn_size >= BYTES_PER_TURN {
+            if replay.record_count.is_multiple_of(RECORDS_PER_YIELD) || turn_size >= BYTES_PER_YIELD
+            {
                 turn_size = 0;
                 reactor.yield_now().await;
             }
@@ -232,7 +233,7 @@ mod tests {
             ..BatchOptions::default()
         };
         let mut builder = BatchBuilder::new(options, 0);
-        for _ in 0..8 * RECORDS_PER_TURN {
+        for _ in 0..8 * RECORDS_PER_YIELD {
             builder.append(0, None, Some(&[0; 64]), &[]);
         }
         let sim = Simulation::new(SimOptions::with_seed(1));
@@ -256,7 +257,7 @@ mod tests {
             }
             drop(loading);
             assert!(turn_count >= 8, "{turn_count}");
-            assert_eq!(replay.record_count, 8 * RECORDS_PER_TURN);
+            assert_eq!(replay.record_count, 8 * RECORDS_PER_YIELD);
         });
     }
 }

@@ -221,7 +221,7 @@ impl Shard {
     /// Asks the controller for the topic, unless another call is asking or has just asked.
     async fn create_state_topic(&self) {
         let (reactor, calls) = (self.core.reactor(), &ShareStates::of(&self.core).calls);
-        if let Some(_turn) = calls.creation.try_acquire(1)
+        if let Some(_permit) = calls.creation.try_acquire(1)
             && reactor.now() >= calls.next_creation.get()
         {
             self.auto_create_topics(vec![SHARE_GROUP_STATE_TOPIC.to_owned()])

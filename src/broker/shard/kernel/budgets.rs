@@ -140,7 +140,7 @@ impl Core {
         let core = Rc::downgrade(self);
         self.tail_budget.on_overdue(Box::new(move |shard| {
             if let Some(core) = core.upgrade() {
-                core.peers.tell(shard, |core| core.tail_budget.evict());
+                core.peers.notify(shard, |core| core.tail_budget.evict());
             }
         }));
     }
@@ -158,7 +158,7 @@ impl Core {
     fn reclaim(&self, timer: &ReclaimTimer, release: fn(&Rc<Core>)) {
         if timer.try_start(self.reactor.now()) {
             for shard in self.shard_ids() {
-                self.peers.tell(shard, release);
+                self.peers.notify(shard, release);
             }
         }
     }

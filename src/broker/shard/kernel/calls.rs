@@ -41,7 +41,7 @@ pub(in crate::shard) enum ReplyTo<T> {
 impl<T: Send + 'static> ReplyTo<T> {
     /// Adapts this destination to code with another reply type.
     pub(in crate::shard) fn converting<U: 'static>(self, convert: fn(U) -> T) -> ReplyTo<U> {
-        ReplyTo::Converted(Box::new(move |core, it| core.answer(self, convert(it))))
+        ReplyTo::Converted(Box::new(move |core, it| core.send_reply(self, convert(it))))
     }
 }
 
@@ -67,7 +67,7 @@ pub(in crate::shard) fn command<T: Send + 'static>(
         let serve = async move {
             let reply = work(Rc::clone(&serving)).await;
             drop(delay);
-            serving.answer(to, reply);
+            serving.send_reply(to, reply);
         };
         core.reactor.spawn(serve).detach();
     }
@@ -108,7 +108,7 @@ impl Peers {
     }
 
     /// Sends a message without a reply, over the mesh even to this shard.
-    pub(in crate::shard) fn tell(
+    pub(in crate::shard) fn notify(
         &self,
         to: ShardId,
         message: impl FnOnce(&Rc<Core>) + Send + 'static,
@@ -148,7 +148,7 @@ pub(in crate::shard) async fn receive_messages(core: Rc<Core>) {
     while !core.has_ended() {
         let (_, message) = core.peers.mesh.receive().await;
         if core.routing.holds_everything() {
-            core.features.tell(|it| it.message_arrived_in_move(&core));
+            core.features.notify(|it| it.message_arrived_in_move(&core));
         }
         message(&core);
     }
@@ -231,7 +231,7 @@ impl Core {
             self.peers.begin_call(Box::new(sender)),
         );
         self.peers
-            .tell(to, move |core| start(core, ReplyTo::There { shard, call }));
+            .notify(to, move |core| start(core, ReplyTo::There { shard, call }));
     }
 
     /// Sends a message without a reply, in order with the calls that a move holds.
@@ -241,13 +241,13 @@ impl Core {
         notice: impl FnOnce(&Rc<Core>) + Send + 'static,
     ) {
         if !self.routing.holds_everything() {
-            return self.peers.tell(to, notice);
+            return self.peers.notify(to, notice);
         }
         let send = move |core: &Rc<Core>, to| {
             if to == core.reactor.shard() {
                 notice(core);
             } else {
-                core.peers.tell(to, notice);
+                core.peers.notify(to, notice);
             }
         };
         self.routing.send_later(to, Box::new(send));
@@ -299,18 +299,18 @@ impl Core {
         async move {
             let mut all: Vec<Option<A>> = (0..count).map(|_| None).collect();
             for (indexes, reply) in asked {
-                for (index, answer) in indexes.into_iter().zip(reply.await?) {
-                    all[index] = Some(answer);
+                for (index, response) in indexes.into_iter().zip(reply.await?) {
+                    all[index] = Some(response);
                 }
             }
             all.into_iter().collect()
         }
     }
 
-    pub(in crate::shard) fn answer<T: Send + 'static>(&self, to: ReplyTo<T>, reply: T) {
+    pub(in crate::shard) fn send_reply<T: Send + 'static>(&self, to: ReplyTo<T>, reply: T) {
         match to {
             ReplyTo::Here(sender) => sender.send(reply),
-            ReplyTo::There { shard, call } => self.peers.tell(shard, move |core| {
+            ReplyTo::There { shard, call } => self.peers.notify(shard, move |core| {
                 let sender = core.peers.end_call(call).downcast::<OneshotSender<T>>();
                 sender.expect("a call has one reply type").send(reply);
             }),

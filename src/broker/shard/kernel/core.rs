@@ -11,10 +11,10 @@ use ringlog_clients::client::ClientSecurity;
 use ringlog_machines::metadata::OwnerTable;
 use ringlog_runtime::io::{Reactor, Working};
 use ringlog_settings::config::BrokerConfig;
-use ringlog_storage::log::{DamageReport, Journals, Landmarks, LogError, TailBudget};
+use ringlog_storage::log::{CorruptionReport, CoveragePoints, Journals, LogError, TailBudget};
 
 use super::activity::ConnectionSampler;
-use super::broken_promise::{Broken, BrokenPromise};
+use super::broken_guarantee::{Broken, BrokenGuarantee};
 use super::broker_connection::InterBrokerSecurity;
 use super::budgets::NodeBudgets;
 use super::calls::Peers;
@@ -47,7 +47,7 @@ pub(in crate::shard) struct Core {
     pub(super) reactor: Reactor,
     pub(super) config: Arc<BrokerConfig>,
     pub(super) broken: Broken,
-    pub(super) landmarks: Landmarks,
+    pub(super) coverage: CoveragePoints,
     pub(super) image_log: Option<ImageLog>,
     pub(super) startup: StartupProgress,
     pub(super) peers: Peers,
@@ -90,7 +90,7 @@ impl Shard {
 
     /// Counts a produce request of `size` bytes, which the tail caches may keep in memory.
     pub(crate) fn produce_request_received(&self, size: usize) {
-        self.core.note_work();
+        self.core.record_work();
         self.core.batches_received(size);
     }
 
@@ -101,7 +101,7 @@ impl Shard {
 
     /// Gives a connection to a shard, this one included.
     pub fn hand_over(&self, to: ShardId, incoming: Incoming) {
-        self.core.peers.tell(to, |core| {
+        self.core.peers.notify(to, |core| {
             let server = core.server();
             let server = server.expect("shard 0 accepts when every shard serves");
             server(ServerEvent::Connection(incoming));
@@ -127,8 +127,8 @@ impl Core {
         self.reactor.working(&self.metrics, work, future)
     }
 
-    pub(in crate::shard) fn landmarks(&self) -> &Landmarks {
-        &self.landmarks
+    pub(in crate::shard) fn coverage(&self) -> &CoveragePoints {
+        &self.coverage
     }
 
     pub(in crate::shard) fn journals(&self) -> &Journals {
@@ -144,12 +144,12 @@ impl Core {
     }
 
     /// Sends a message without a reply, over the mesh even to this shard.
-    pub(in crate::shard) fn tell(
+    pub(in crate::shard) fn notify(
         &self,
         to: ShardId,
         message: impl FnOnce(&Rc<Core>) + Send + 'static,
     ) {
-        self.peers.tell(to, message);
+        self.peers.notify(to, message);
     }
 
     /// Counts a buffer of `size` bytes whose batches the tail caches may keep in memory.
@@ -181,22 +181,22 @@ impl Core {
     }
 
     /// Returns whether the simulation has injected this bug.
-    pub(in crate::shard) fn breaks(&self, promise: BrokenPromise) -> bool {
-        self.broken.promise == Some(promise)
+    pub(in crate::shard) fn breaks(&self, guarantee: BrokenGuarantee) -> bool {
+        self.broken.guarantee == Some(guarantee)
     }
 
     /// Like `breaks`, but returns `true` only once in `count` calls on average.
-    pub(in crate::shard) fn breaks_one_in(&self, promise: BrokenPromise, count: u64) -> bool {
-        self.breaks(promise) && self.reactor.random().is_multiple_of(count)
+    pub(in crate::shard) fn breaks_one_in(&self, guarantee: BrokenGuarantee, count: u64) -> bool {
+        self.breaks(guarantee) && self.reactor.random().is_multiple_of(count)
     }
 
     /// Reports a corrupt read to the simulation, which compares it with the corruption that it
     /// injected. The caller logs the error.
     pub(in crate::shard) fn report_unreadable(&self, error: &LogError) {
         if let LogError::Corrupt { path, position, .. } = error
-            && !self.breaks(BrokenPromise::HidesDamage)
+            && !self.breaks(BrokenGuarantee::HidesDamage)
         {
-            self.landmarks.report(|| DamageReport::Unreadable {
+            self.coverage.report(|| CorruptionReport::Unreadable {
                 file: path.clone(),
                 position: *position,
             });

@@ -24,11 +24,11 @@ use ringlog_control::controller::{DirectorySpace, ReplicaFault};
 use ringlog_machines::metadata::PartitionImage;
 use ringlog_runtime::io::{DiskFacts, SharedSemaphore};
 use ringlog_storage::log::{
-    DirectoryFault, DirectoryOptions, DirectoryState, Landmark, LogDirectory, LogError, SharedDisk,
-    SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes, default_reserve,
+    CoveragePoint, DirectoryFault, DirectoryOptions, DirectoryState, LogDirectory, LogError,
+    SharedDisk, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes, default_reserve,
 };
 
-use super::broken_promise::BrokenPromise;
+use super::broken_guarantee::BrokenGuarantee;
 use super::core::{Core, Shard};
 use super::error::ShardError;
 use super::replicas::replica::Replica;
@@ -363,7 +363,7 @@ impl Core {
         let has_failed = plans.any(|plan| plan.fault.has_failed());
         *self.directories.borrow_mut() = directories;
         if has_failed {
-            self.tell_failed_directory();
+            self.notify_failed_directory();
         }
     }
 
@@ -380,15 +380,15 @@ impl Core {
             metrics: self.metrics.clone(),
             delete_delay: self.config.log_segment_delete_delay,
             broken_rule: self.broken.rule,
-            landmarks: self
-                .landmarks
-                .silenced(self.breaks(BrokenPromise::HidesCuts)),
+            coverage: self
+                .coverage
+                .silenced(self.breaks(BrokenGuarantee::HidesCuts)),
             fault: plan.fault.clone(),
             shared_disk: plan.shared_disk.clone(),
             unwritten: plan.unwritten.clone(),
             on_failure: Rc::new(move || {
                 if let Some(core) = failed.upgrade() {
-                    core.tell_failed_directory();
+                    core.notify_failed_directory();
                 }
             }),
             ..DirectoryOptions::new(plan.path.clone(), self.tail_budget.clone())
@@ -410,10 +410,10 @@ impl Core {
     }
 
     /// Notifies all shards that a log directory has failed.
-    fn tell_failed_directory(&self) {
+    fn notify_failed_directory(&self) {
         for shard in self.shard_ids() {
             self.peers
-                .tell(shard, |core| core.notice_failed_directories());
+                .notify(shard, |core| core.notice_failed_directories());
         }
     }
 
@@ -437,11 +437,11 @@ impl Core {
 
     /// Takes a replica of a failed directory offline, so that clients get an error from now on.
     pub(in crate::shard) fn take_offline(&self, replica: &Replica) {
-        self.landmarks.reached(Landmark::PartitionLost);
+        self.coverage.reached(CoveragePoint::PartitionLost);
         let partition = replica.partition();
         self.replicas.remove(&partition);
         self.features
-            .tell(|it| it.leadership_lost(self, &partition));
+            .notify(|it| it.leadership_lost(self, &partition));
         self.replicas.mark_offline(partition);
         replica.log_progressed(self);
         replica.withdraw(self);
@@ -529,9 +529,9 @@ impl Core {
     }
 
     /// Waits until all flush failures are recorded on disk. Called before the process exits.
-    pub(in crate::shard) async fn failures_noted(&self) {
+    pub(in crate::shard) async fn failures_recorded(&self) {
         for (_, directory) in self.opened_directories() {
-            directory.failure_noted().await;
+            directory.failure_recorded().await;
         }
     }
 }

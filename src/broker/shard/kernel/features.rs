@@ -55,7 +55,7 @@ pub(in crate::shard) trait Feature: Any {
     /// A commit has waited for part of an ISR. `members` are three replicas, this one first.
     fn commit_delayed(&self, _core: &Rc<Core>, _members: [(NodeId, DirectoryId); 3]) {}
 
-    /// The shard has records to append or to read; see [`Core::note_work`].
+    /// The shard has records to append or to read; see [`Core::record_work`].
     fn work_arrived(&self, _core: &Core) {}
 
     /// A message from another shard is about to run, while partitions change their shards.
@@ -104,7 +104,7 @@ impl Features {
         self.0.iter().map(|it| &*it.1)
     }
 
-    pub(in crate::shard) fn tell(&self, event: impl Fn(&dyn Feature)) {
+    pub(in crate::shard) fn notify(&self, event: impl Fn(&dyn Feature)) {
         self.iter().for_each(event);
     }
 

@@ -55,7 +55,7 @@ impl Core {
 
         self.set_write_gauges();
         self.set_stable_offset_gauges();
-        self.features.tell(|it| it.set_gauges(self));
+        self.features.notify(|it| it.set_gauges(self));
         self.set_clock_gauge();
         super::replicas::blocked_retention::set_gauge(self);
         super::replicas::cleaner::set_gauges(self);

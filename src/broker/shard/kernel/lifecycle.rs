@@ -99,7 +99,7 @@ impl Shard {
     /// On shard 0: sends every shard its last message, which stops it.
     pub async fn end_all(&self) {
         for shard in self.core.shard_ids() {
-            self.core.peers.tell(shard, |core| core.end());
+            self.core.peers.notify(shard, |core| core.end());
         }
         self.ended().await;
     }
@@ -119,7 +119,7 @@ async fn start_server(core: &Core, start: ServerStart) {
 }
 
 async fn drain(core: Rc<Core>) {
-    core.features.tell(|it| it.drain(&core));
+    core.features.notify(|it| it.drain(&core));
     let server = core.server();
     if let Some(server) = server {
         let (done, drained) = oneshot();

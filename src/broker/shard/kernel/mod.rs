@@ -4,7 +4,7 @@
 //! [`seams`] and [`history`], and other shards only through [`calls`].
 
 pub(super) mod activity;
-pub(super) mod broken_promise;
+pub(super) mod broken_guarantee;
 pub(super) mod broker_connection;
 pub(super) mod budgets;
 pub(super) mod calls;

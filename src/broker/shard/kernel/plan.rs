@@ -9,9 +9,9 @@ use ringlog_base::metrics::ShardMetrics;
 use ringlog_machines::metadata::OwnerTable;
 use ringlog_runtime::io::{Mesh, Reactor};
 use ringlog_settings::config::BrokerConfig;
-use ringlog_storage::log::{CleanerResources, Journals, Landmarks, NodeTailCache, TailBudget};
+use ringlog_storage::log::{CleanerResources, CoveragePoints, Journals, NodeTailCache, TailBudget};
 
-use super::broken_promise::Broken;
+use super::broken_guarantee::Broken;
 use super::broker_connection::InterBrokerSecurity;
 use super::budgets::NodeBudgets;
 use super::calls::{Message, Peers};
@@ -53,7 +53,7 @@ pub(in crate::shard) struct KernelPlan {
     throttles: Throttles,
     push_windows: WindowPool,
     peer_addresses: PeerAddresses,
-    pub(in crate::shard) landmarks: Landmarks,
+    pub(in crate::shard) coverage: CoveragePoints,
     pub(in crate::shard) image_log: Option<ImageLog>,
     published: Published,
     offline: OfflinePartitions,
@@ -77,7 +77,7 @@ impl KernelPlan {
             throttles: Throttles::default(),
             push_windows: WindowPool::default(),
             peer_addresses: PeerAddresses::default(),
-            landmarks: Landmarks::default(),
+            coverage: CoveragePoints::default(),
             image_log: None,
             published: Published::new(&config),
             offline: OfflinePartitions::default(),
@@ -110,7 +110,7 @@ impl Core {
         let core = Rc::new(Core {
             reactor: reactor.clone(),
             broken: plan.broken,
-            landmarks: plan.landmarks,
+            coverage: plan.coverage,
             image_log: plan.image_log,
             startup: plan.startup,
             peers: Peers::new(mesh, metrics.clone(), reactor.shard_count()),

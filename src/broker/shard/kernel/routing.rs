@@ -197,11 +197,11 @@ impl Core {
 
     /// Lets the balancer watch a working shard without a timer, which would wake an idle one.
     #[inline]
-    pub(in crate::shard) fn note_work(&self) {
+    pub(in crate::shard) fn record_work(&self) {
         let from = &self.routing.reports_work_from;
         if from.get().is_some_and(|it| it <= self.reactor.recent()) {
             from.set(None);
-            self.features.tell(|it| it.work_arrived(self));
+            self.features.notify(|it| it.work_arrived(self));
         }
     }
 

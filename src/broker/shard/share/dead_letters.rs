@@ -392,7 +392,7 @@ async fn read_originals(
     }
     match read::read(core, source, log, request, false).await {
         Ok(Some(found)) if found.next_offset > offset => Ok(Some(Originals {
-            batches: found.pieces[0].clone(),
+            batches: found.chunks[0].clone(),
             end_offset: found.next_offset,
         })),
         Err(KafkaErrorCode::CORRUPT_MESSAGE) => Ok(None),

@@ -49,7 +49,7 @@ impl Confirmation {
             && let Some(to) = call.to.take()
         {
             let reply = call.results.take();
-            core.answer(to, reply);
+            core.send_reply(to, reply);
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct View<'a> {
 /// Whole batches. There are no others between the requested offset and `next_offset`.
 #[derive(Clone)]
 pub(super) struct Found {
-    pub(super) pieces: Vec<Bytes>,
+    pub(super) chunks: Vec<Bytes>,
     pub(super) next_offset: Offset,
     /// Present for `read_committed`.
     aborted: Option<Rc<[AbortedTransaction]>>,
@@ -77,15 +77,15 @@ pub(super) struct Reader {
 
 impl Found {
     pub(super) fn size(&self) -> usize {
-        self.pieces.iter().map(Bytes::len).sum()
+        self.chunks.iter().map(Bytes::len).sum()
     }
 
     pub(super) fn batches(&self) -> impl Iterator<Item = Batch<'_>> {
-        let mut pieces = self.pieces.iter();
+        let mut chunks = self.chunks.iter();
         let mut rest: &[u8] = &[];
         std::iter::from_fn(move || {
             if rest.is_empty() {
-                rest = &pieces.next()?[..];
+                rest = &chunks.next()?[..];
             }
             if rest.len() >= HEADER_SIZE {
                 let header = BatchHeader::parse(rest).ok()?;
@@ -95,7 +95,7 @@ impl Found {
                 return Some(Batch { header, parts });
             }
             // The tail cache holds the first bytes of a large batch apart from its body.
-            let (head, body) = (std::mem::take(&mut rest), &pieces.next()?[..]);
+            let (head, body) = (std::mem::take(&mut rest), &chunks.next()?[..]);
             let mut bytes = [0; HEADER_SIZE];
             bytes[..head.len()].copy_from_slice(head);
             bytes[head.len()..].copy_from_slice(body.get(..HEADER_SIZE - head.len())?);
@@ -162,7 +162,7 @@ impl Reader {
             }
         }
         Ok(Some(Found {
-            pieces: batches.pieces,
+            chunks: batches.chunks,
             next_offset: batches.next_offset,
             aborted: aborted.map(Rc::from),
             generation: view.log.generation(),
@@ -220,12 +220,12 @@ impl ReadAhead {
     fn slice(&self, wanted: &Range<Offset>) -> Found {
         let first = self.ends.partition_point(|it| it.0 <= wanted.start);
         let last = self.ends.partition_point(|it| it.0 < wanted.end);
-        let data = &self.all.pieces[0];
+        let data = &self.all.chunks[0];
         let start = first.checked_sub(1).map_or(0, |before| self.ends[before].1);
         let all = (self.all.next_offset, data.len());
         let (next_offset, end) = self.ends.get(last).copied().unwrap_or(all);
         Found {
-            pieces: vec![data.slice(start..end)],
+            chunks: vec![data.slice(start..end)],
             next_offset,
             aborted: self.all.aborted.clone(),
             ..self.all
@@ -316,7 +316,7 @@ pub(super) async fn read(
         return Ok(batches.map(|batches| {
             Found {
                 // A slice would keep its whole block alive.
-                pieces: vec![Bytes::copy_from_slice(&batches.records)],
+                chunks: vec![Bytes::copy_from_slice(&batches.records)],
                 next_offset: batches.next_offset,
                 aborted: is_read_committed.then(|| batches.aborted.into()),
                 generation: log.generation(),
@@ -340,19 +340,19 @@ async fn read_local(
     is_read_committed: bool,
 ) -> Result<Option<Found>, LogError> {
     let generation = log.generation();
-    let turn = log.cold_turn(&request).await;
-    let (batches, _) = log.read_cold_in_turn(request, turn).await?;
+    let permit = log.cold_permit(&request).await;
+    let (batches, _) = log.read_cold_with_permit(request, permit).await?;
     let offsets = request.offset..batches.next_offset;
     let aborted = match is_read_committed {
         true => Some(log.aborts(&offsets).await?.into()),
         false => None,
     };
-    let data = match &batches.pieces[..] {
+    let data = match &batches.chunks[..] {
         [whole] => whole.clone(),
-        pieces => copied(pieces, 0, batches.size),
+        chunks => copied(chunks, 0, batches.size),
     };
     let found = Found {
-        pieces: vec![data],
+        chunks: vec![data],
         next_offset: batches.next_offset,
         aborted,
         generation,
@@ -388,7 +388,7 @@ mod tests {
         let ahead = ReadAhead {
             first_offset: 0,
             all: Found {
-                pieces: vec![Bytes::new()],
+                chunks: vec![Bytes::new()],
                 next_offset: 1,
                 aborted: None,
                 generation: 0,

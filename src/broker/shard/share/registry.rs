@@ -324,7 +324,7 @@ impl Hosted {
 fn wake(core: &Core, Watcher { shard, fetch }: Watcher) {
     match shard == core.reactor().shard() {
         true => Shares::of(core).wake(fetch, shard),
-        false => core.tell(shard, ShareNotice::Wake(fetch).sent_by(core)),
+        false => core.notify(shard, ShareNotice::Wake(fetch).sent_by(core)),
     }
 }
 

@@ -23,7 +23,7 @@ impl Shard {
         for shard in self.core.shard_ids() {
             let group_id = group_id.clone();
             let reply = self.core.ask(shard, move |core, to| {
-                core.answer(to, self::scrape(core, group_id.as_deref()))
+                core.send_reply(to, self::scrape(core, group_id.as_deref()))
             });
             if let Some(of_shard) = reply.await {
                 scrape.merge(of_shard);

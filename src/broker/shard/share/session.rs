@@ -295,7 +295,7 @@ impl ShareWait<'_> {
         self.watched.insert(owner);
         let from = session.core.reactor().shard();
         let asked = session.core.ask_between_moves(owner, move |core, to| {
-            core.answer(to, acquire::acquire(core, from, &query))
+            core.send_reply(to, acquire::acquire(core, from, &query))
         });
         let acquired = asked.await?;
         self.wakeups

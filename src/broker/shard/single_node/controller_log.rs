@@ -21,7 +21,7 @@ use ringlog_storage::log::LogError;
 
 use super::latest_epoch;
 use super::metadata_log::MetadataLog;
-use crate::shard::kernel::broken_promise::BrokenPromise;
+use crate::shard::kernel::broken_guarantee::BrokenGuarantee;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
@@ -76,22 +76,22 @@ pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo<Decided>, request: 
             queue.changed.notify_all();
         }
         // Queued requests got the same error. Clients retry, and the broker may be back by then.
-        None if core.is_cluster() => core.answer(to, Err(KafkaErrorCode::REQUEST_TIMED_OUT)),
-        None => core.answer(to, Err(KafkaErrorCode::KAFKA_STORAGE_ERROR)),
+        None if core.is_cluster() => core.send_reply(to, Err(KafkaErrorCode::REQUEST_TIMED_OUT)),
+        None => core.send_reply(to, Err(KafkaErrorCode::KAFKA_STORAGE_ERROR)),
     }
 }
 
 /// Fails all queued and future requests once the controller has ended, because shutdown waits for
 /// the connections' pending requests.
-fn refuse_all(core: &Core) {
+fn reject_all(core: &Core) {
     let queue = SingleNode::of(core).controller.take().unwrap_or_default();
     for (to, _) in queue.waiting.take() {
-        core.answer(to, Err(KafkaErrorCode::KAFKA_STORAGE_ERROR));
+        core.send_reply(to, Err(KafkaErrorCode::KAFKA_STORAGE_ERROR));
     }
 }
 
 /// The response to a request, or the reason why it is not served.
-type Answer = Result<ControllerResponse, KafkaErrorCode>;
+type ControllerResult = Result<ControllerResponse, KafkaErrorCode>;
 
 /// The controller with its log, before it serves requests.
 pub(in crate::shard) struct ControllerDriver {
@@ -190,20 +190,20 @@ impl ControllerDriver {
             let failed = Err(KafkaErrorCode::KAFKA_STORAGE_ERROR);
             let core = Rc::clone(&self.core);
             match log_work::with_successor(&core, self.serve_job(job), queue.filled()).await {
-                Ok((reply, None)) => self.core.answer(to, reply),
+                Ok((reply, None)) => self.core.send_reply(to, reply),
                 Ok((reply, Some(settling))) => {
-                    let answered = self.core.reactor().spawn(async move {
+                    let responded = self.core.reactor().spawn(async move {
                         settling.ended().await;
-                        core.answer(to, reply);
+                        core.send_reply(to, reply);
                     });
-                    let answered = log_work::briefly(&self.core, answered);
-                    log_work::with_successor(&self.core, answered, queue.filled()).await;
+                    let responded = log_work::briefly(&self.core, responded);
+                    log_work::with_successor(&self.core, responded, queue.filled()).await;
                 }
                 Err(error) => {
-                    self.core.answer(to, failed);
+                    self.core.send_reply(to, failed);
                     let is_stopped = matches!(error, ShardError::Stopped);
                     if is_stopped || !self.core.metadata_directory().is_full() {
-                        refuse_all(&self.core);
+                        reject_all(&self.core);
                         if !is_stopped {
                             self.core.fail(error);
                         }
@@ -269,7 +269,7 @@ impl ControllerDriver {
             Ok(records) => records,
             Err(rejection) => return respond(rejection.into()),
         };
-        if let Some((code, message)) = self.capacity_refusal(&records, &directories, false) {
+        if let Some((code, message)) = self.capacity_rejection(&records, &directories, false) {
             return respond(MirrorRejection { code, message }.into());
         }
         if self.raise_format_version().await.is_err() {
@@ -283,7 +283,7 @@ impl ControllerDriver {
             .latest_epoch()
             .filter(|it| Some(*it) != before)
         {
-            latest_epoch::note(&self.core, epoch).await;
+            latest_epoch::persist(&self.core, epoch).await;
         }
         Ok((Ok(ClusterReply::Done), Some(self.publish(delta).await)))
     }
@@ -343,8 +343,8 @@ impl ControllerDriver {
     async fn serve(
         &mut self,
         request: ControllerRequest,
-    ) -> Result<(Answer, Settling), ShardError> {
-        let done = |answer| Ok((answer, Settling::default()));
+    ) -> Result<(ControllerResult, Settling), ShardError> {
+        let done = |response| Ok((response, Settling::default()));
         let directories = match request {
             ControllerRequest::CreateTopics(_)
             | ControllerRequest::AutoCreateTopics(_)
@@ -362,7 +362,7 @@ impl ControllerDriver {
             return done(Ok(outcome.reply));
         }
         if let Some((code, message)) =
-            self.capacity_refusal(&outcome.records, &directories, is_for_coordinator)
+            self.capacity_rejection(&outcome.records, &directories, is_for_coordinator)
         {
             return done(Ok(outcome.reply.refused(code, &message)));
         }
@@ -388,7 +388,7 @@ impl ControllerDriver {
     }
 
     /// Returns why this node cannot hold the partitions that `records` add, if it cannot.
-    fn capacity_refusal(
+    fn capacity_rejection(
         &self,
         records: &[MetadataRecord],
         directories: &[DirectorySpace],
@@ -402,14 +402,14 @@ impl ControllerDriver {
                            broker's log.";
             return Some((KafkaErrorCode::KAFKA_STORAGE_ERROR, message.to_owned()));
         }
-        let message = descriptor_refusal(&self.core, image, made, is_for_coordinator)?;
+        let message = descriptor_rejection(&self.core, image, made, is_for_coordinator)?;
         Some((KafkaErrorCode::POLICY_VIOLATION, message))
     }
 
     /// Logs why a coordinator's topic was not created, once per error: clients only see
     /// COORDINATOR_NOT_AVAILABLE and retry.
-    fn report_coordinator_topic(&mut self, answer: &Answer) {
-        let Ok(ControllerResponse::CreateTopics(results)) = answer else {
+    fn report_coordinator_topic(&mut self, response: &ControllerResult) {
+        let Ok(ControllerResponse::CreateTopics(results)) = response else {
             return;
         };
         for result in results {
@@ -446,9 +446,11 @@ impl ControllerDriver {
     fn is_forgotten(&self, request: &ControllerRequest) -> bool {
         match request {
             ControllerRequest::DeleteTopics(_) => {
-                self.core.breaks(BrokenPromise::KeepsDeletedTopics)
+                self.core.breaks(BrokenGuarantee::KeepsDeletedTopics)
             }
-            ControllerRequest::AlterConfigs(_) => self.core.breaks(BrokenPromise::ForgetsSettings),
+            ControllerRequest::AlterConfigs(_) => {
+                self.core.breaks(BrokenGuarantee::ForgetsSettings)
+            }
             _ => false,
         }
     }
@@ -486,7 +488,7 @@ impl ControllerDriver {
 }
 
 /// Returns why this node cannot open `count` more partitions, if it cannot.
-pub(in crate::shard) fn descriptor_refusal(
+pub(in crate::shard) fn descriptor_rejection(
     core: &Core,
     image: &MetadataImage,
     count: usize,

@@ -19,7 +19,7 @@ const SIZE_MAX: usize = 64;
 
 /// Returns the epoch that an earlier startup has persisted, or `None` if the file is missing or
 /// unreadable. Only the metadata log and the partitions' logs then determine the epoch.
-pub(in crate::shard) async fn noted(core: &Rc<Core>) -> Option<LeaderEpoch> {
+pub(in crate::shard) async fn persisted(core: &Rc<Core>) -> Option<LeaderEpoch> {
     let path = core.metadata_directory().path().join(FILE);
     let text = core
         .reactor()
@@ -32,7 +32,7 @@ pub(in crate::shard) async fn noted(core: &Rc<Core>) -> Option<LeaderEpoch> {
 }
 
 /// Persists the epoch before any client sees it. A failure does not abort startup.
-pub(in crate::shard) async fn note(core: &Rc<Core>, epoch: LeaderEpoch) {
+pub(in crate::shard) async fn persist(core: &Rc<Core>, epoch: LeaderEpoch) {
     let text = format!("{epoch}\n");
     if let Err(error) = core.metadata_directory().replace_file(FILE, text).await {
         logging::warn!(%error, "failed to persist the latest leader epoch");

@@ -146,14 +146,14 @@ impl MetadataLog {
                 end_bound: end,
             };
             let read = self.log.read_cold(request).await.map_err(metadata_error)?;
-            if read.pieces.is_empty() {
+            if read.chunks.is_empty() {
                 return Err(ShardError::Metadata(format!(
                     "no records were found at offset {offset}; restore {CLUSTER_METADATA_TOPIC}-0 \
                      from a backup"
                 )));
             }
-            replay_batches(&read.pieces, controller, &mut deleted)?;
-            let size: usize = read.pieces.iter().map(Bytes::len).sum();
+            replay_batches(&read.chunks, controller, &mut deleted)?;
+            let size: usize = read.chunks.iter().map(Bytes::len).sum();
             self.untrimmed_size.update(|it| it + size as u64);
             offset = read.next_offset;
         }
@@ -240,13 +240,13 @@ fn metadata_error(error: LogError) -> ShardError {
 }
 
 fn replay_batches(
-    pieces: &[Bytes],
+    chunks: &[Bytes],
     controller: &mut Controller,
     deleted: &mut BTreeSet<TopicId>,
 ) -> Result<(), ShardError> {
     let corrupt = |error: &dyn std::fmt::Display| ShardError::Metadata(error.to_string());
     let joined;
-    let bytes = match pieces {
+    let bytes = match chunks {
         [one] => one,
         many => {
             joined = Bytes::from(many.concat());

@@ -43,7 +43,7 @@ pub(in crate::shard) enum Origin {
 /// Determines a directory's origin without changing it. Only I/O failures are errors. The caller
 /// holds the directory's lock.
 pub(in crate::shard) async fn origin(disk: &Disk, path: &Path) -> std::io::Result<Origin> {
-    let refuse = |what: String| Ok(Origin::Refused(ShardError::directory(path, what)));
+    let reject = |what: String| Ok(Origin::Refused(ShardError::directory(path, what)));
     let text = match read_meta_properties(disk, path).await {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -56,8 +56,8 @@ pub(in crate::shard) async fn origin(disk: &Disk, path: &Path) -> std::io::Resul
         Err(error) => return Err(error),
     };
     match format_version(&text) {
-        Err(error) => refuse(format!("{META_PROPERTIES}: {error}")),
-        Ok(Some(version)) if version > FORMAT_VERSION => refuse(format!(
+        Err(error) => reject(format!("{META_PROPERTIES}: {error}")),
+        Ok(Some(version)) if version > FORMAT_VERSION => reject(format!(
             "has format version {version} from a newer release, and this release reads versions up \
              to {FORMAT_VERSION}; run the newer release, or set log.dirs to another directory"
         )),

@@ -280,7 +280,7 @@ async fn take(
         origin.map_err(|error| Trouble::Disk(fail(format!("{META_PROPERTIES}: {error}"))))?;
     let taken_over = match (origin, purpose) {
         (Origin::Ours, _) => Ok(()),
-        (Origin::Refused(refusal), _) => return Err(Trouble::Mistake(refusal)),
+        (Origin::Refused(rejection), _) => return Err(Trouble::Mistake(rejection)),
         (Origin::Kafkas(file), Purpose::Format | Purpose::FormatMember(_)) => {
             let what = format!(
                 "was written by Apache Kafka (it contains {file}); run `ringlog start` to import \
@@ -297,7 +297,9 @@ async fn take(
     };
     match taken_over {
         Ok(()) => read_identity(disk, path).await,
-        Err(TakeOverError::Refused(what)) => Err(Trouble::Mistake(takeover::refusal(path, &what))),
+        Err(TakeOverError::Refused(what)) => {
+            Err(Trouble::Mistake(takeover::rejection(path, &what)))
+        }
         Err(TakeOverError::Disk(what) | TakeOverError::Flush(what)) => {
             let what = format!("cannot be imported from Kafka: {what}");
             Err(Trouble::Disk(fail(what)))

@@ -13,7 +13,7 @@ use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
 use ringlog_runtime::io::{Disk, DiskFacts};
 use ringlog_storage::log::{
     LEADER_EPOCH_CHECKPOINT, RESERVE_FILE, extension, is_deleted_name, is_rewritten_file,
-    may_be_of_flush, note_failed_flush, parse_segment_name,
+    may_be_of_flush, parse_segment_name, record_failed_flush,
 };
 
 use crate::shard::kernel::error::ShardError;
@@ -54,7 +54,7 @@ pub(in crate::shard) async fn find(
     if let Err(error) = free_space(disk, path, &facts).await {
         if may_be_of_flush(&error) {
             // The next flush would succeed and hide the failure.
-            note_failed_flush(disk, path, &facts).await;
+            record_failed_flush(disk, path, &facts).await;
         }
         return Err(fail(error));
     }

@@ -18,7 +18,7 @@ use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use ringlog_runtime::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
 use ringlog_storage::log::{CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use ringlog_storage::log::{
-    FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension, is_deleted_name,
+    CoveragePoint, FLUSH_FAILED_PREFIX, LogDirectory, LogError, extension, is_deleted_name,
     is_foreign_entry, is_future_name, move_by_entry, parse_moved_name, parse_segment_name,
 };
 
@@ -312,7 +312,7 @@ async fn survey_directory(
     for entry in disk.list_dir(path).await.map_err(fail)? {
         let below = path.join(&entry.name);
         survey.had_absent |= entry.name == ABSENT_FILE;
-        if is_old_note(&entry, directory) {
+        if is_old_marker(&entry, directory) {
             disk.remove_file(&below).await.map_err(fail)?;
         }
         if !entry.is_dir || is_unused(core, (directory_id, directory), &entry.name, survey) {
@@ -441,7 +441,8 @@ fn is_unused(
     survey: &mut Survey,
 ) -> bool {
     if is_deleted_name(name) {
-        core.landmarks().reached(Landmark::DeletionFinishedAtStart);
+        core.coverage()
+            .reached(CoveragePoint::DeletionFinishedAtStart);
         directory
             .removals()
             .remove_leftover(directory.path().join(name));
@@ -490,7 +491,7 @@ async fn put_aside(
             "marking this directory as stray: its partition is not in the metadata log"
         ),
     }
-    core.landmarks().reached(Landmark::StrayDirectory);
+    core.coverage().reached(CoveragePoint::StrayDirectory);
     let below = directory.path().join(name);
     let disk = directory.disk();
     match disk.rename(&below, &aside).await {
@@ -591,7 +592,7 @@ async fn mend_metadata(
     let name = format!("{partition}/{PARTITION_METADATA}");
     logging::warn!(path = %directory.path().join(&name).display(), %topic_id,
         "rewriting this file to correct flipped bits");
-    core.landmarks().reached(Landmark::TopicIdMended);
+    core.coverage().reached(CoveragePoint::TopicIdMended);
     let text = encode_partition_metadata(topic_id);
     let written = directory.replace_file(&name, text).await;
     written.map_err(Trouble::Disk)
@@ -612,7 +613,7 @@ fn is_unreadable_foreign(entry: &DirEntry, error: &std::io::Error) -> bool {
 
 /// Returns whether an entry is a failed-flush marker from an earlier boot. It is obsolete, because
 /// the directory has been opened despite it.
-fn is_old_note(entry: &DirEntry, directory: &LogDirectory) -> bool {
+fn is_old_marker(entry: &DirEntry, directory: &LogDirectory) -> bool {
     let boot_id = entry.name.strip_prefix(FLUSH_FAILED_PREFIX);
     // A topic may have the same prefix, but its partitions are directories.
     !entry.is_dir && boot_id.is_some_and(|boot_id| boot_id != directory.facts().boot_id)

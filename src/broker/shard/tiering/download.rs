@@ -212,15 +212,15 @@ impl Leadership {
             ),
         };
         core.metrics().count(counter, 1);
-        let is_damaged = code == Some(KafkaErrorCode::CORRUPT_MESSAGE);
-        let activity = if is_damaged {
+        let is_corrupt = code == Some(KafkaErrorCode::CORRUPT_MESSAGE);
+        let activity = if is_corrupt {
             Activity::Corruption
         } else {
             Activity::Read
         };
         if Tiering::of(core).may_log(activity, core.reactor().now()) {
             let (partition, from) = (self.replica.log().partition(), segment.id.base_offset);
-            if is_damaged {
+            if is_corrupt {
                 logging::error!(%partition, from, to = segment.end_offset, %error,
                     "a remote segment is missing or corrupt; restore the object, or delete the \
                      records up to its end");

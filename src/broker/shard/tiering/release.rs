@@ -105,7 +105,7 @@ impl Leadership {
         }
         if let Some(last) = last {
             // The local start must not move while the session reopens and compares it.
-            let _turn = self.session.committing.acquire(1).await;
+            let _permit = self.session.committing.acquire(1).await;
             claim.check().await?;
             self.mark_released(&last).await?;
             self.policy()?;

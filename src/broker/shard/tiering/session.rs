@@ -177,7 +177,7 @@ impl Leadership {
     /// claim, what the store and the log agree on still serves for reading. Returns whether
     /// earlier manifests are to be deleted, also those in quarantine.
     pub(super) async fn open(&self) -> Result<bool, Failure> {
-        let _turn = self.session.committing.acquire(1).await;
+        let _permit = self.session.committing.acquire(1).await;
         let listing = Listing::read(&self.store, &self.session.keys);
         let listing = self.unless_leaving(listing).await??;
         let mut inheritance = self.inherit(&listing).await?;
@@ -278,7 +278,7 @@ impl Leadership {
     /// **Invariant:** the caller awaits it to its end.
     pub(super) async fn commit(&self, change: impl FnOnce(&mut Manifest)) -> Result<(), Failure> {
         let session = &self.session;
-        let _turn = session.committing.acquire(1).await;
+        let _permit = session.committing.acquire(1).await;
         let (claim, current) =
             (session.claim().zip(session.manifest())).ok_or(Failure::Interrupted)?;
         let mut manifest = Manifest::clone(&current);

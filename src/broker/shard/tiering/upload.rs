@@ -262,7 +262,7 @@ impl Leadership {
             Err(LogError::OffsetOutOfRange { .. }) => return Err(Failure::Interrupted),
             read => read.inspect_err(|error| self.core.report_unreadable(error))?,
         };
-        let bytes = match &batches.pieces[..] {
+        let bytes = match &batches.chunks[..] {
             [] if batches.next_offset < offsets.end => return Err(Failure::Interrupted),
             // Earlier compaction has removed the last records. This batch moves consumers on.
             [] => {
@@ -271,7 +271,7 @@ impl Leadership {
                 Bytes::copy_from_slice(&empty_batch(offsets.end - 1, epoch, NO_TIMESTAMP))
             }
             [whole] => whole.clone(),
-            pieces => pieces.concat().into(),
+            chunks => chunks.concat().into(),
         };
         Ok((bytes, batches.next_offset.min(offsets.end)))
     }
@@ -284,8 +284,8 @@ impl Leadership {
         let (reactor, log) = (self.core.reactor(), self.replica.log());
         let source = log.clone();
         let reading = async move {
-            let turn = source.cold_turn(&request).await;
-            let read = source.read_cold_in_turn(request, turn).await;
+            let permit = source.cold_permit(&request).await;
+            let read = source.read_cold_with_permit(request, permit).await;
             read.map(|(batches, _)| batches)
         };
         let reading = self.core.working(Work::Uploads, reading);

@@ -18,7 +18,7 @@ use ringlog_runtime::io::oneshot;
 use ringlog_runtime::io::sasl::{log_in, step_client};
 use ringlog_settings::security::sasl::{ClientExchange, SaslClient};
 
-use super::{Answer, InFlight, Outgoing, Shared};
+use super::{InFlight, Outgoing, PendingResponse, Shared};
 use crate::client::error::ClientError;
 
 /// The first version after which SASL messages travel in SaslAuthenticate requests.
@@ -220,12 +220,12 @@ impl Shared {
             };
             state.in_flight.insert(position, in_flight);
             state.session.outgoing.push_back(Outgoing {
-                pieces: vec![frame],
+                chunks: vec![frame],
                 written: None,
             });
         }
         self.work.notify_all();
         self.watch();
-        self.decode::<R>(version, Answer { receiver }.await?)
+        self.decode::<R>(version, PendingResponse { receiver }.await?)
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Assigned {
     pub(super) retry_at: Monotonic,
     pub(super) backoff: Backoff,
     /// Since when every fetch of the partition has been rejected.
-    pub(super) refused_since: Option<Monotonic>,
+    pub(super) rejected_since: Option<Monotonic>,
     /// A new position is being looked up.
     pub(super) is_resetting: bool,
     /// The position at which the end was reported.
@@ -58,7 +58,7 @@ impl Assignment {
             position,
             retry_at: Monotonic::default(),
             backoff,
-            refused_since: None,
+            rejected_since: None,
             is_resetting: false,
             end_reported: None,
         };

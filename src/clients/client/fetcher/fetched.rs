@@ -58,7 +58,7 @@ impl FetchedPartition {
             records,
             aborted: Vec::new(),
         };
-        let error = fetched.cut(crc_check);
+        let error = fetched.truncate_to_valid(crc_check);
         (fetched, error)
     }
 
@@ -109,7 +109,7 @@ impl FetchedPartition {
 
     /// Truncates `records` after the last valid batch, and sets `next_offset` from it. Returns the
     /// error at that position, unless it is only a partial batch.
-    pub(super) fn cut(&mut self, crc_check: CrcCheck) -> Option<ClientError> {
+    pub(super) fn truncate_to_valid(&mut self, crc_check: CrcCheck) -> Option<ClientError> {
         let given = self.records.len();
         let mut batches = BatchIter::new(&self.records, crc_check);
         let mut next_offset = self.fetch_offset;

@@ -19,7 +19,7 @@ use super::fetched::{Aborted, FetchedPartition};
 use super::fetcher_handle::start_position;
 use super::options::{FetchOptions, Isolation, OffsetReset, StartOffset};
 use super::selection::{Selection, Stamp};
-use super::session::{Plan, Session, Told};
+use super::session::{Plan, Reported, Session};
 use crate::client::backoff::Backoff;
 use crate::client::connection::Connection;
 use crate::client::error::ClientError;
@@ -363,11 +363,11 @@ impl Shared {
                 };
                 let part = &selection.wanted[index];
                 named.push(index);
-                let told = Told {
+                let reported = Reported {
                     end_offset: self.end_offset(&data),
                     log_start_offset: data.log_start_offset,
                 };
-                session.told(&part.partition, told);
+                session.record_reported(&part.partition, reported);
                 let is_news = self.assignment.borrow().awaits(part);
                 if is_news {
                     self.received_partition(part, data);
@@ -395,10 +395,10 @@ impl Shared {
             if named.binary_search(&index).is_ok() || !self.assignment.borrow().awaits(part) {
                 continue;
             }
-            if let Some(told) = session.holds(&part.partition) {
+            if let Some(reported) = session.holds(&part.partition) {
                 let nothing_new = PartitionData::default()
-                    .with_high_watermark(told.end_offset)
-                    .with_log_start_offset(told.log_start_offset);
+                    .with_high_watermark(reported.end_offset)
+                    .with_log_start_offset(reported.log_start_offset);
                 self.received_records(part, nothing_new);
             }
         }
@@ -428,7 +428,7 @@ impl Shared {
             return;
         };
         assigned.backoff.reset();
-        assigned.refused_since = None;
+        assigned.rejected_since = None;
         let mut fetched = FetchedPartition {
             topic: part.partition.topic.clone(),
             partition: part.partition.partition,
@@ -446,9 +446,9 @@ impl Shared {
             true => CrcCheck::Verify,
             false => CrcCheck::Skip,
         };
-        let damage = fetched.cut(crc_check);
+        let corruption = fetched.truncate_to_valid(crc_check);
         assigned.position = fetched.next_offset;
-        let is_end = damage.is_none() && fetched.is_end();
+        let is_end = corruption.is_none() && fetched.is_end();
         let is_news = is_end && assigned.end_reported != Some(fetched.next_offset);
         if is_news {
             assigned.end_reported = Some(fetched.next_offset);
@@ -458,7 +458,7 @@ impl Shared {
             self.arrive(&part.partition, Ok(fetched));
         }
         // The valid batches before the corrupt one have still been delivered.
-        if let Some(error) = damage {
+        if let Some(error) = corruption {
             self.fail(part, error);
         }
     }
@@ -560,7 +560,7 @@ impl Shared {
             return;
         };
         let now = self.reactor.now();
-        let since = *assigned.refused_since.get_or_insert(now);
+        let since = *assigned.rejected_since.get_or_insert(now);
         let timeout = self.options.refusal_timeout;
         let is_given_up = timeout.is_some_and(|timeout| now - since >= timeout)
             || is_unknown_topic(code) && assigned.backoff.attempts() >= UNKNOWN_TOPIC_ATTEMPTS_MAX;
@@ -737,7 +737,7 @@ async fn poll(
             return Ok(connection);
         }
         ClientError::check(response.error_code, || "Fetch request".into(), None)?;
-        session.answered(response.session_id);
+        session.record_response(response.session_id);
         shared.received(version, session, &mut selection, response);
         Ok(connection)
     };

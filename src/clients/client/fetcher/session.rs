@@ -16,14 +16,14 @@ const FINAL_EPOCH: i32 = -1;
 /// A session with one broker, which may not be established yet. One poll uses it at a time.
 #[derive(Debug, Default)]
 pub(super) struct Session {
-    state: FetchSession<TopicPartition, (TopicId, Offset), Option<Told>>,
+    state: FetchSession<TopicPartition, (TopicId, Offset), Option<Reported>>,
     /// Whether its requests identify topics by ID. A session must not mix IDs and names.
     names_by_id: bool,
 }
 
 /// The last state that the broker reported for a partition, which it does not repeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Told {
+pub(super) struct Reported {
     /// The readable end offset.
     pub(super) end_offset: Offset,
     pub(super) log_start_offset: Offset,
@@ -130,7 +130,7 @@ impl Session {
     }
 
     /// Records the response to the last plan, with the broker's `session_id`.
-    pub(super) fn answered(&mut self, session_id: i32) {
+    pub(super) fn record_response(&mut self, session_id: i32) {
         self.state.responded(session_id);
     }
 
@@ -145,14 +145,14 @@ impl Session {
     }
 
     /// Records the state that the broker reported for a partition.
-    pub(super) fn told(&mut self, partition: &TopicPartition, told: Told) {
-        self.state.set_last_response(partition, Some(told));
+    pub(super) fn record_reported(&mut self, partition: &TopicPartition, reported: Reported) {
+        self.state.set_last_response(partition, Some(reported));
     }
 
     /// Returns the state of a partition that a response omits, or `None` if none was reported yet.
-    pub(super) fn holds(&self, partition: &TopicPartition) -> Option<Told> {
-        let told = (*self.state.last_response(partition)?)?;
-        (told.end_offset >= 0).then_some(told)
+    pub(super) fn holds(&self, partition: &TopicPartition) -> Option<Reported> {
+        let reported = (*self.state.last_response(partition)?)?;
+        (reported.end_offset >= 0).then_some(reported)
     }
 }
 

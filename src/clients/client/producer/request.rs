@@ -82,7 +82,7 @@ pub(super) fn request_parts(batches: &[Sent], acks: i16, timeout_ms: i32) -> Pro
 }
 
 /// Finds each batch's part of a response, whatever its order.
-pub(super) struct Answers<'a> {
+pub(super) struct ResponseIndex<'a> {
     /// Brokers respond in request order, so instead of using a map, each search starts where the
     /// last one ended.
     parts: Vec<(TopicKey<'a>, &'a PartitionProduceResponse)>,
@@ -95,8 +95,8 @@ enum TopicKey<'a> {
     Id(TopicId),
 }
 
-impl<'a> Answers<'a> {
-    pub(super) fn new(response: &'a ProduceResponse, version: i16) -> Answers<'a> {
+impl<'a> ResponseIndex<'a> {
+    pub(super) fn new(response: &'a ProduceResponse, version: i16) -> ResponseIndex<'a> {
         let parts = response.responses.iter().flat_map(|topic| {
             let key = if version >= TOPIC_IDS_FROM {
                 TopicKey::Id(from_uuid(topic.topic_id))
@@ -108,7 +108,7 @@ impl<'a> Answers<'a> {
                 .iter()
                 .map(move |part| (key, part))
         });
-        Answers {
+        ResponseIndex {
             parts: parts.collect(),
             cursor: 0,
         }

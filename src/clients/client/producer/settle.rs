@@ -10,10 +10,10 @@ use ringlog_runtime::io::Permit;
 use super::accumulator::Partition;
 use super::batch::{Acknowledged, Batch};
 use super::options::Acks;
-use super::request::{Answers, Sent, Verdict, leaves_doubt, request_parts, version_max};
+use super::request::{ResponseIndex, Sent, Verdict, leaves_doubt, request_parts, version_max};
 use super::sender::{Shared, Wake};
 use super::transaction_requests::{CONCURRENT_BACKOFF, PRODUCE_V2_FROM};
-use crate::client::connection::{Answer, Connection};
+use crate::client::connection::{Connection, PendingResponse};
 use crate::client::error::ClientError;
 
 impl Shared {
@@ -35,7 +35,7 @@ impl Shared {
         let retry = |error: ClientError| Verdict::Retry(error);
         let shared = Rc::clone(self);
         if self.options.acks == Acks::None {
-            match connection.send_unanswered(&encode) {
+            match connection.send_one_way(&encode) {
                 Err(error) => self.settle_all(batches, || retry(error.clone())),
                 Ok(written) => {
                     let connection = connection.clone();
@@ -51,10 +51,12 @@ impl Shared {
         }
         match connection.send(slot, Api::Produce, timeout, &encode) {
             Err(error) => self.settle_all(batches, || retry(error.clone())),
-            Ok(answer) => {
+            Ok(response) => {
                 let connection = connection.clone();
                 let task = async move {
-                    shared.receive(&connection, version, batches, answer).await;
+                    shared
+                        .receive(&connection, version, batches, response)
+                        .await;
                 };
                 self.reactor.spawn(task).detach();
             }
@@ -93,13 +95,13 @@ impl Shared {
         connection: &Connection,
         version: i16,
         batches: Vec<Sent>,
-        answer: Answer,
+        reply: PendingResponse,
     ) {
         let ids: Vec<TopicId> = batches
             .iter()
             .map(|sent| sent.partition.topic.id.get())
             .collect();
-        let response = match answer.await {
+        let response = match reply.await {
             Ok(frame) => connection.decode::<ProduceRequest>(version, frame),
             Err(error) => Err(error),
         };
@@ -112,10 +114,10 @@ impl Shared {
             self.client.set_view(view);
             self.adopt_view();
         }
-        let mut answers = Answers::new(&response, version);
+        let mut responses = ResponseIndex::new(&response, version);
         let mut has_failed = false;
         for (sent, id) in batches.into_iter().zip(ids) {
-            let verdict = answers.verdict(&sent, id).unwrap_or_else(|| {
+            let verdict = responses.verdict(&sent, id).unwrap_or_else(|| {
                 let error = ClientError::malformed(
                     connection.peer(),
                     Api::Produce,

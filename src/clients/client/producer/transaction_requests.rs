@@ -73,7 +73,7 @@ impl Transactions {
         self.producer
             .set((response.producer_id.0, response.producer_epoch));
         self.has_sequence_gap.set(false);
-        self.unanswered_count.set(0);
+        self.unresolved_count.set(0);
         Ok(())
     }
 
@@ -81,7 +81,7 @@ impl Transactions {
     /// bumps the epoch if sequence numbers have a gap, or if a request of an earlier transaction
     /// could still arrive and affect this one (KAFKA-17754).
     async fn start_v1(&self, deadline: Monotonic) -> Outcome<()> {
-        let is_epoch_unsafe = self.has_sequence_gap.get() || self.unanswered_count.get() > 0;
+        let is_epoch_unsafe = self.has_sequence_gap.get() || self.unresolved_count.get() > 0;
         if !self.is_started.get() && is_epoch_unsafe {
             self.init_producer_id(deadline).await?;
         }
@@ -217,14 +217,14 @@ impl Transactions {
         let mut reason = format!("{}: no response", subject());
         while reactor.now() < deadline {
             // This stays counted if the future is dropped.
-            self.unanswered_count.update(|count| count + 1);
+            self.unresolved_count.update(|count| count + 1);
             let timeout = options.request_timeout;
             let attempt = coordinator.call_once_up_to(version_max, timeout, |_| request.clone());
             let Some(result) = reactor.timeout(deadline - reactor.now(), attempt).await else {
                 break;
             };
             if matches!(result, Ok(_) | Err(ClientError::Broker { .. })) {
-                self.unanswered_count
+                self.unresolved_count
                     .update(|count| count.saturating_sub(1));
             }
             let (error, pause) = match result {

@@ -50,7 +50,7 @@ pub(super) struct Transactions {
     /// Protocol 1: whether a batch that has a sequence number failed under this epoch.
     pub(super) has_sequence_gap: Cell<bool>,
     /// Protocol 1: requests of this epoch without a response, which could still arrive late.
-    pub(super) unanswered_count: Cell<u64>,
+    pub(super) unresolved_count: Cell<u64>,
     /// Protocol 1: admits one AddPartitionsToTxn or AddOffsetsToTxn at a time.
     pub(super) registration: Semaphore,
     /// Protocol 1: whether the sender's AddPartitionsToTxn task is running.
@@ -80,7 +80,7 @@ impl Transactions {
             is_started: Cell::new(false),
             is_confirmed: Cell::new(false),
             has_sequence_gap: Cell::new(false),
-            unanswered_count: Cell::new(0),
+            unresolved_count: Cell::new(0),
             registration: Semaphore::new(1),
             is_adding: Cell::new(false),
             sending_count: Cell::new(0),

@@ -52,9 +52,9 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum Fault {
     None,
     /// This partition gets an error code, and nothing is appended to it.
-    Refuse(i32, KafkaErrorCode),
+    Reject(i32, KafkaErrorCode),
     /// The batches are appended, but the response has an error code.
-    StoreAndRefuse(KafkaErrorCode),
+    StoreAndReject(KafkaErrorCode),
     /// The connection ends before the append.
     CloseBefore,
     /// The connection ends after the append, so the response is lost.
@@ -62,7 +62,7 @@ pub enum Fault {
     /// The batches are appended without a response, and the connection stays open.
     Mute,
     /// The batches are appended, and the response is sent once the broker is released.
-    AnswerLate,
+    RespondLate,
 }
 
 /// A batch as it came in.
@@ -330,15 +330,15 @@ impl Broker {
             while let Some(frame) = take_frame(&mut buffer) {
                 let intercept =
                     |sasl: &mut Listener| session.intercept(sasl, frame.clone(), reactor.now());
-                let mut answer = self.state.borrow_mut().sasl.as_mut().and_then(intercept);
-                if answer.is_none() {
-                    answer = self.answer(node, frame).await;
+                let mut response = self.state.borrow_mut().sasl.as_mut().and_then(intercept);
+                if response.is_none() {
+                    response = self.answer(node, frame).await;
                 }
-                let Some(answer) = answer else {
+                let Some(response) = response else {
                     return closer.close();
                 };
                 let muted_until = self.state.borrow_mut().muted_until.take();
-                if writer.send(&[answer]).await.is_err() {
+                if writer.send(&[response]).await.is_err() {
                     return;
                 }
                 if session.is_rejected {
@@ -365,7 +365,7 @@ impl Broker {
         if self.state.borrow().is_broken {
             return None;
         }
-        let answer = match header.api_key {
+        let reply = match header.api_key {
             Api::ApiVersions if header.api_version > self.state.borrow().api_versions_max => {
                 unknown_version_reply(header.correlation_id)
             }
@@ -415,7 +415,7 @@ impl Broker {
                 .coordinators
                 .respond(&header, body)?,
         };
-        Some(answer)
+        Some(reply)
     }
 
     /// Records the time of a request and returns the throttle time of its response.
@@ -519,10 +519,10 @@ impl Broker {
         let version = header.api_version;
         let code = (self.state.borrow_mut().coordinators).produce(version, &request)?;
         let rejected = |data: &produce_request::PartitionProduceData| {
-            let answer = PartitionProduceResponse::default().with_index(data.index);
-            answer.with_error_code(code)
+            let reply = PartitionProduceResponse::default().with_index(data.index);
+            reply.with_error_code(code)
         };
-        let answers = match code {
+        let responses = match code {
             0 => self.store(&request, fault),
             _ => request.topic_data[0]
                 .partition_data
@@ -533,13 +533,13 @@ impl Broker {
         if fault == Fault::CloseAfter {
             return None;
         }
-        if fault == Fault::AnswerLate {
+        if fault == Fault::RespondLate {
             self.released.notified().await;
         }
         let topic = TopicProduceResponse::default()
             .with_name(request.topic_data[0].name.clone())
             .with_topic_id(request.topic_data[0].topic_id)
-            .with_partition_responses(answers);
+            .with_partition_responses(responses);
         let response = ProduceResponse::default()
             .with_responses(vec![topic])
             .with_throttle_time_ms(self.throttle());
@@ -553,7 +553,7 @@ impl Broker {
     /// Appends a request's batches, and returns the response for each partition.
     fn store(&self, request: &ProduceRequest, fault: Fault) -> Vec<PartitionProduceResponse> {
         let mut state = self.state.borrow_mut();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let asked_id = request.topic_data[0].topic_id;
         let is_gone = !asked_id.is_nil() && asked_id != to_uuid(self.topic_id.get());
         for data in request
@@ -562,7 +562,7 @@ impl Broker {
             .flat_map(|topic| &topic.partition_data)
         {
             let batch = data.records.clone().expect("a batch");
-            let answer = PartitionProduceResponse::default().with_index(data.index);
+            let response = PartitionProduceResponse::default().with_index(data.index);
             let seen = Seen {
                 partition: data.index,
                 header: BatchHeader::parse(&batch).unwrap(),
@@ -572,8 +572,8 @@ impl Broker {
             let is_too_large = batch.len() > state.batch_size_max;
             let log = state.logs.get_mut(&data.index).unwrap();
             let result = match fault {
-                Fault::StoreAndRefuse(code) => log.append(&seen.header, batch).and(Err(code)),
-                Fault::Refuse(partition, code) if partition == data.index => Err(code),
+                Fault::StoreAndReject(code) => log.append(&seen.header, batch).and(Err(code)),
+                Fault::Reject(partition, code) if partition == data.index => Err(code),
                 _ if is_gone => Err(KafkaErrorCode::UNKNOWN_TOPIC_ID),
                 _ if data.index >= self.partition_count.get() => {
                     Err(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
@@ -581,12 +581,12 @@ impl Broker {
                 _ if is_too_large => Err(KafkaErrorCode::MESSAGE_TOO_LARGE),
                 _ => log.append(&seen.header, batch),
             };
-            answers.push(match result {
-                Ok(base_offset) => answer.with_base_offset(base_offset),
-                Err(code) => answer.with_error_code(code.code()).with_base_offset(-1),
+            responses.push(match result {
+                Ok(base_offset) => response.with_base_offset(base_offset),
+                Err(code) => response.with_error_code(code.code()).with_base_offset(-1),
             });
         }
-        answers
+        responses
     }
 
     fn fetch(&self, header: &RequestHeader, body: Bytes) -> FetchResponse {

@@ -25,7 +25,7 @@ fn an_old_broker_is_asked_again_in_the_version_it_knows() {
 }
 
 #[test]
-fn bytes_that_are_no_answer_end_the_connection_and_the_next_one_works() {
+fn bytes_that_are_no_response_end_the_connection_and_the_next_one_works() {
     let cases: [(&str, &[u8]); 5] = [
         ("another correlation id", &[0, 0, 0, 5, 0x7f, 0, 0, 0, 0]),
         ("a body that is cut off", &[0, 0, 0, 6, 0, 0, 0, 1, 0, 0]),
@@ -120,7 +120,7 @@ fn a_request_that_was_given_up_does_not_come_later() {
 }
 
 #[test]
-fn requests_beyond_the_limit_wait_and_all_are_answered() {
+fn requests_beyond_the_limit_wait_and_all_get_responses() {
     with_broker(4, 1, |reactor, _| async move {
         let address = BrokerAddress::parse(ADDRESS).unwrap();
         let options = ClientOptions {

@@ -63,18 +63,18 @@ fn offsets(fetched: &FetchedPartition) -> Vec<i64> {
 async fn fetcher(
     reactor: &Reactor,
     broker: &Broker,
-    answers: Vec<(KafkaErrorCode, Bytes)>,
+    responses: Vec<(KafkaErrorCode, Bytes)>,
 ) -> Fetcher {
-    fetcher_with(reactor, broker, answers, OffsetReset::Earliest).await
+    fetcher_with(reactor, broker, responses, OffsetReset::Earliest).await
 }
 
 async fn fetcher_with(
     reactor: &Reactor,
     broker: &Broker,
-    answers: Vec<(KafkaErrorCode, Bytes)>,
+    responses: Vec<(KafkaErrorCode, Bytes)>,
     reset: OffsetReset,
 ) -> Fetcher {
-    broker.state.borrow_mut().fetches = answers.into();
+    broker.state.borrow_mut().fetches = responses.into();
     let options = FetchOptions {
         reset,
         ..FetchOptions::default()
@@ -99,11 +99,11 @@ fn batches_cut_anywhere_give_each_record_once() {
                 true => batch(7, 3, Codec::Zstd),
                 false => rest,
             };
-            let answers = vec![
+            let responses = vec![
                 (KafkaErrorCode::NONE, all.slice(..cut)),
                 (KafkaErrorCode::NONE, second),
             ];
-            let fetcher = fetcher(&reactor, &broker, answers).await;
+            let fetcher = fetcher(&reactor, &broker, responses).await;
             // Offset 2 lies inside the first batch.
             fetcher
                 .assign(TOPIC, 0, StartOffset::Offset(2))
@@ -122,8 +122,8 @@ fn batches_cut_anywhere_give_each_record_once() {
 #[test]
 fn the_end_is_reported_once() {
     with_broker(1, 1, |reactor, broker| async move {
-        let answers = vec![(KafkaErrorCode::NONE, batch(0, 9, Codec::None))];
-        let fetcher = fetcher(&reactor, &broker, answers).await;
+        let responses = vec![(KafkaErrorCode::NONE, batch(0, 9, Codec::None))];
+        let fetcher = fetcher(&reactor, &broker, responses).await;
         fetcher
             .assign(TOPIC, 0, StartOffset::Offset(0))
             .await
@@ -146,13 +146,13 @@ fn the_end_is_reported_once() {
 #[test]
 fn errors_of_a_partition_are_repeated_reset_or_told() {
     with_broker(2, 1, |reactor, broker| async move {
-        let answers = vec![
+        let responses = vec![
             (KafkaErrorCode::NOT_LEADER_OR_FOLLOWER, Bytes::new()),
             (KafkaErrorCode::OFFSET_OUT_OF_RANGE, Bytes::new()),
             (KafkaErrorCode::NONE, batch(3, 7, Codec::None)),
             (KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED, Bytes::new()),
         ];
-        let fetcher = fetcher(&reactor, &broker, answers).await;
+        let fetcher = fetcher(&reactor, &broker, responses).await;
         fetcher
             .assign(TOPIC, 0, StartOffset::Offset(100))
             .await
@@ -173,7 +173,7 @@ fn errors_of_a_partition_are_repeated_reset_or_told() {
 }
 
 #[test]
-fn a_partition_that_is_refused_for_too_long_ends_where_that_is_wanted() {
+fn a_partition_that_is_rejected_for_too_long_ends_where_that_is_wanted() {
     with_broker(13, 1, |reactor, broker| async move {
         let offline = || (KafkaErrorCode::KAFKA_STORAGE_ERROR, Bytes::new());
         broker.state.borrow_mut().fetches = std::iter::repeat_with(offline).take(1000).collect();
@@ -205,11 +205,11 @@ fn a_partition_that_is_refused_for_too_long_ends_where_that_is_wanted() {
 fn reading_goes_on_at_the_end_of_the_log_that_is_nearer() {
     for (position, expected) in [(100, 10), (1, 3), (5, 5)] {
         with_broker(12, 1, move |reactor, broker| async move {
-            let answers = vec![
+            let responses = vec![
                 (KafkaErrorCode::OFFSET_OUT_OF_RANGE, Bytes::new()),
                 (KafkaErrorCode::NONE, batch(expected, 2, Codec::None)),
             ];
-            let fetcher = fetcher_with(&reactor, &broker, answers, OffsetReset::Nearest).await;
+            let fetcher = fetcher_with(&reactor, &broker, responses, OffsetReset::Nearest).await;
             let start = StartOffset::Offset(position);
             fetcher.assign(TOPIC, 0, start).await.unwrap();
             let fetched = fetcher.next().await.unwrap();
@@ -230,14 +230,14 @@ fn a_position_does_not_count_in_a_topic_that_was_made_anew() {
     ];
     for reset in resets {
         with_broker(14, 1, move |reactor, broker| async move {
-            let answers = vec![(KafkaErrorCode::NONE, batch(3, 4, Codec::None))];
-            let fetcher = fetcher_with(&reactor, &broker, answers, reset).await;
+            let responses = vec![(KafkaErrorCode::NONE, batch(3, 4, Codec::None))];
+            let fetcher = fetcher_with(&reactor, &broker, responses, reset).await;
             let start = StartOffset::Earliest;
             fetcher.assign(TOPIC, 0, start).await.unwrap();
             assert_eq!(offsets(&fetcher.next().await.unwrap()), [3, 4, 5, 6]);
             broker.replace_topic(1);
-            let answer = (KafkaErrorCode::NONE, batch(3, 7, Codec::None));
-            broker.state.borrow_mut().fetches.push_back(answer);
+            let response = (KafkaErrorCode::NONE, batch(3, 7, Codec::None));
+            broker.state.borrow_mut().fetches.push_back(response);
             match (reset, fetcher.next().await) {
                 (OffsetReset::Error, fetched) => {
                     let error = fetched.unwrap_err().to_string();
@@ -258,11 +258,11 @@ fn a_position_does_not_count_in_a_topic_that_was_made_anew() {
 #[test]
 fn a_connection_that_is_lost_while_a_position_is_looked_up_ends_no_reading() {
     with_broker(9, 1, |reactor, broker| async move {
-        let answers = vec![
+        let responses = vec![
             (KafkaErrorCode::OFFSET_OUT_OF_RANGE, Bytes::new()),
             (KafkaErrorCode::NONE, batch(3, 7, Codec::None)),
         ];
-        let fetcher = fetcher(&reactor, &broker, answers).await;
+        let fetcher = fetcher(&reactor, &broker, responses).await;
         broker.state.borrow_mut().lost_lookup_count = 1;
         let start = StartOffset::Earliest;
         assert_eq!(fetcher.assign(TOPIC, 0, start).await, Ok(3));
@@ -275,11 +275,11 @@ fn a_connection_that_is_lost_while_a_position_is_looked_up_ends_no_reading() {
 #[test]
 fn a_position_is_looked_up_for_as_long_as_the_cluster_is_gone() {
     with_broker(10, 1, |reactor, broker| async move {
-        let answers = vec![
+        let responses = vec![
             (KafkaErrorCode::OFFSET_OUT_OF_RANGE, Bytes::new()),
             (KafkaErrorCode::NONE, batch(3, 7, Codec::None)),
         ];
-        let fetcher = fetcher(&reactor, &broker, answers).await;
+        let fetcher = fetcher(&reactor, &broker, responses).await;
         broker.state.borrow_mut().lost_lookup_count = usize::MAX;
         let start = StartOffset::Offset(100);
         fetcher.assign(TOPIC, 0, start).await.unwrap();
@@ -293,12 +293,12 @@ fn a_position_is_looked_up_for_as_long_as_the_cluster_is_gone() {
 #[test]
 fn what_a_broker_calls_damaged_is_not_asked_for_again() {
     with_broker(4, 1, |reactor, broker| async move {
-        let answers = vec![
+        let responses = vec![
             (KafkaErrorCode::NONE, batch(0, 4, Codec::None)),
             (KafkaErrorCode::CORRUPT_MESSAGE, Bytes::new()),
             (KafkaErrorCode::NONE, batch(4, 6, Codec::None)),
         ];
-        let fetcher = fetcher(&reactor, &broker, answers).await;
+        let fetcher = fetcher(&reactor, &broker, responses).await;
         let start = StartOffset::Offset(0);
         fetcher.assign(TOPIC, 0, start).await.unwrap();
         assert_eq!(offsets(&fetcher.next().await.unwrap()), [0, 1, 2, 3]);
@@ -311,7 +311,7 @@ fn what_a_broker_calls_damaged_is_not_asked_for_again() {
 }
 
 #[test]
-fn damage_is_found_and_told() {
+fn corruption_is_found_and_told() {
     let sound = batch(0, 4, Codec::None);
     let mut flipped = sound.to_vec();
     *flipped.last_mut().unwrap() ^= 1;
@@ -341,9 +341,9 @@ fn damage_is_found_and_told() {
 fn what_is_sound_before_damage_is_read() {
     let mut flipped = batch(4, 4, Codec::None).to_vec();
     *flipped.last_mut().unwrap() ^= 1;
-    for damage in [Bytes::from(flipped), Bytes::from(vec![0; 200])] {
+    for corruption in [Bytes::from(flipped), Bytes::from(vec![0; 200])] {
         with_broker(3, 1, move |reactor, broker| async move {
-            let all = together(&[batch(0, 4, Codec::None), damage]);
+            let all = together(&[batch(0, 4, Codec::None), corruption]);
             let fetcher = fetcher(&reactor, &broker, vec![(KafkaErrorCode::NONE, all)]).await;
             let start = StartOffset::Offset(0);
             fetcher.assign(TOPIC, 0, start).await.unwrap();
@@ -423,8 +423,8 @@ fn a_cluster_that_is_gone_for_long_is_not_asked_without_a_pause() {
             let most = 20 + 10 * second;
             assert!(count <= most, "{count} connections in {second} s");
         }
-        let answer = (KafkaErrorCode::NONE, batch(0, 10, Codec::None));
-        broker.state.borrow_mut().fetches.push_back(answer);
+        let response = (KafkaErrorCode::NONE, batch(0, 10, Codec::None));
+        broker.state.borrow_mut().fetches.push_back(response);
         broker.state.borrow_mut().is_broken = false;
         assert_eq!(offsets(&fetcher.next().await.unwrap()).len(), 10);
     });

@@ -68,7 +68,7 @@ fn whatever_fails_on_the_way_records_arrive_once_and_in_order() {
     for seed in 0..60 {
         with_broker(seed, 1, move |reactor, broker| async move {
             let faults = (0..40).map(|_| match reactor.random() % 6 {
-                0 => Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
+                0 => Fault::Reject(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
                 1 => Fault::CloseBefore,
                 2 => Fault::CloseAfter,
                 _ => Fault::None,
@@ -176,7 +176,7 @@ fn what_a_deleted_topic_acknowledges_says_nothing_of_the_new_one() {
         let producer = Producer::new(&client, one_record_a_batch()).unwrap();
         let topic = producer.topic(TOPIC).await.unwrap();
         send(&topic, None, "old").await.wait().await.unwrap();
-        broker.state.borrow_mut().faults = [Fault::AnswerLate].into();
+        broker.state.borrow_mut().faults = [Fault::RespondLate].into();
         let last = send(&topic, None, "last").await;
         // It is on its way.
         reactor.sleep(Duration::from_millis(10)).await;
@@ -185,8 +185,8 @@ fn what_a_deleted_topic_acknowledges_says_nothing_of_the_new_one() {
         let topic = producer.topic(TOPIC).await.unwrap();
         broker.release();
         last.wait().await.unwrap();
-        let refusal = Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
-        broker.state.borrow_mut().faults = [refusal].into();
+        let rejection = Fault::Reject(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
+        broker.state.borrow_mut().faults = [rejection].into();
         let deliveries = [
             send(&topic, None, "record-0").await,
             send(&topic, None, "record-1").await,
@@ -236,7 +236,7 @@ fn a_batch_whose_answer_was_lost_is_acknowledged_where_it_is() {
 fn one_partition_fails_and_goes_on_under_a_new_epoch_the_others_do_not_notice() {
     with_broker(2, 2, |reactor, broker| async move {
         broker.state.borrow_mut().faults =
-            [Fault::Refuse(1, KafkaErrorCode::MESSAGE_TOO_LARGE)].into();
+            [Fault::Reject(1, KafkaErrorCode::MESSAGE_TOO_LARGE)].into();
         let options = ProducerOptions {
             linger: Duration::from_millis(50),
             ..ProducerOptions::default()
@@ -275,7 +275,7 @@ fn one_partition_fails_and_goes_on_under_a_new_epoch_the_others_do_not_notice() 
 #[test]
 fn what_cannot_be_delivered_is_given_up_in_time_with_the_reason() {
     with_broker(3, 1, |reactor, broker| async move {
-        broker.state.borrow_mut().always = Fault::Refuse(0, KafkaErrorCode::NOT_ENOUGH_REPLICAS);
+        broker.state.borrow_mut().always = Fault::Reject(0, KafkaErrorCode::NOT_ENOUGH_REPLICAS);
         let delivery_timeout = Duration::from_secs(5);
         let options = ProducerOptions {
             delivery_timeout,
@@ -377,9 +377,9 @@ fn what_waits_before_a_batch_that_is_given_up_keeps_its_sequence() {
             // The first batch is stored but reported as failed, as when a disk fails after the
             // write. Its retries get the errors of a broker that has not stored it.
             state.faults = [
-                Fault::StoreAndRefuse(KafkaErrorCode::KAFKA_STORAGE_ERROR),
-                Fault::Refuse(0, KafkaErrorCode::MESSAGE_TOO_LARGE),
-                Fault::Refuse(0, KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
+                Fault::StoreAndReject(KafkaErrorCode::KAFKA_STORAGE_ERROR),
+                Fault::Reject(0, KafkaErrorCode::MESSAGE_TOO_LARGE),
+                Fault::Reject(0, KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
             ]
             .into();
         }
@@ -406,9 +406,9 @@ fn whatever_is_given_up_the_rest_is_there_once_and_in_order() {
 fn some_are_given_up(seed: u64) -> usize {
     with_broker(seed, 1, move |reactor, broker| async move {
         let faults = (0..60).map(|_| match reactor.random() % 9 {
-            8 => Fault::StoreAndRefuse(KafkaErrorCode::KAFKA_STORAGE_ERROR),
-            0 => Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
-            1 => Fault::Refuse(0, KafkaErrorCode::MESSAGE_TOO_LARGE),
+            8 => Fault::StoreAndReject(KafkaErrorCode::KAFKA_STORAGE_ERROR),
+            0 => Fault::Reject(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
+            1 => Fault::Reject(0, KafkaErrorCode::MESSAGE_TOO_LARGE),
             2 => Fault::CloseBefore,
             3 => Fault::CloseAfter,
             4 => Fault::Mute,
@@ -555,7 +555,7 @@ fn whatever_the_limit_of_a_topic_becomes_records_are_there_once_and_in_order() {
     for seed in 0..60 {
         with_broker(seed, 1, move |reactor, broker| async move {
             let faults = (0..60).map(|_| match reactor.random() % 6 {
-                0 => Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
+                0 => Fault::Reject(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
                 1 => Fault::CloseBefore,
                 2 => Fault::CloseAfter,
                 _ => Fault::None,

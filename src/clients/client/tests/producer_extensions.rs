@@ -171,7 +171,7 @@ fn a_batch_fails_with_the_last_error_after_its_retries() {
     for retries in [0, 1, 3] {
         with_broker(6, 1, move |reactor, broker| async move {
             let code = KafkaErrorCode::NOT_ENOUGH_REPLICAS;
-            broker.state.borrow_mut().always = Fault::Refuse(0, code);
+            broker.state.borrow_mut().always = Fault::Reject(0, code);
             let topic = start(&reactor, builder(&format!("retries={retries}"))).await;
             let error = send(&topic, None, "lost").await.wait().await.unwrap_err();
             assert_eq!(error.broker_code(), Some(code));
@@ -199,7 +199,7 @@ fn exhausted_retries_neither_duplicate_nor_reorder_records() {
     for seed in 0..60 {
         failed_count += with_broker(seed, 1, move |reactor, broker| async move {
             let faults = (0..60).map(|_| match reactor.random() % 6 {
-                0 => Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
+                0 => Fault::Reject(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
                 1 => Fault::CloseBefore,
                 2 => Fault::CloseAfter,
                 _ => Fault::None,

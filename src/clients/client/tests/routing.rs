@@ -14,11 +14,11 @@ fn a_call_that_fails_leaves_a_topic_to_its_other_users() {
         let client = client(&reactor).await;
         let producer = Producer::new(&client, ProducerOptions::default()).unwrap();
         let topic = producer.topic(TOPIC).await.unwrap();
-        let refusal = KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED;
-        broker.state.borrow_mut().topic_error = refusal;
+        let rejection = KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED;
+        broker.state.borrow_mut().topic_error = rejection;
         client.refresh().await.unwrap();
         let error = client.topic(TOPIC).await.unwrap_err();
-        assert_eq!(error.broker_code(), Some(refusal));
+        assert_eq!(error.broker_code(), Some(rejection));
         broker.state.borrow_mut().topic_error = KafkaErrorCode::NONE;
         assert_eq!(client.topic(TOPIC).await.unwrap().partitions.len(), 1);
         let delivery = send(&topic, None, "value").await;

@@ -265,7 +265,7 @@ fn a_commit_with_an_unknown_outcome_can_only_be_repeated() {
 #[test]
 fn a_commit_that_times_out_before_end_txn_can_be_aborted() {
     run(&[1, 2], lingering(), async |it| {
-        it.broker.state.borrow_mut().always = Fault::Refuse(0, KafkaErrorCode::NOT_ENOUGH_REPLICAS);
+        it.broker.state.borrow_mut().always = Fault::Reject(0, KafkaErrorCode::NOT_ENOUGH_REPLICAS);
         it.send("a").await;
         assert_eq!(kind(it.commit().await), Kind::Retriable);
         it.abort().await.unwrap();
@@ -422,7 +422,7 @@ fn retries_neither_duplicate_nor_reorder_records_across_transactions() {
         let mut sent = Vec::new();
         for _ in 0..40 {
             let faults = (0..3).map(|_| match it.reactor.random() % 6 {
-                0 => Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
+                0 => Fault::Reject(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
                 1 => Fault::CloseBefore,
                 2 => Fault::CloseAfter,
                 _ => Fault::None,

@@ -18,7 +18,7 @@ const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 const API_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long all brokers must be unreachable before a long-running command logs a warning.
-const OUTAGE_TOLD_AFTER: Duration = Duration::from_secs(5);
+const OUTAGE_LOG_DELAY: Duration = Duration::from_secs(5);
 
 const CONNECT_RETRY_PAUSE: Duration = Duration::from_millis(250);
 
@@ -63,10 +63,10 @@ pub(in crate::cli) struct Session {
 impl Session {
     /// Logs once when all brokers become unreachable, and once when one responds again. Never
     /// returns.
-    pub(in crate::cli) async fn tell_of_outages<T>(&self) -> T {
+    pub(in crate::cli) async fn log_outages<T>(&self) -> T {
         let servers = self.client.options().bootstrap_servers.join(",");
         loop {
-            self.client.lost(OUTAGE_TOLD_AFTER).await;
+            self.client.lost(OUTAGE_LOG_DELAY).await;
             logging::warn!("cannot reach a broker at {servers}; retrying");
             self.client.found().await;
             logging::warn!("reconnected to the cluster");

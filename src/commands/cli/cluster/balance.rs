@@ -12,7 +12,7 @@ use ringlog_clients::client::{Admin, ClientRole, ConfigEdit, ConfigTarget};
 use super::catch_up::with_times;
 use super::confirm::{counted, size_text};
 use super::layout::id_list;
-use super::mover::{tell, until_stopped};
+use super::mover::{print_status, until_stopped};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::escapes::escape_control;
@@ -107,7 +107,7 @@ async fn set_mode(admin: &Admin, mode: &str) -> Result<()> {
         "the active controller has its own cluster.balance.mode; delete that with `ringlog config \
          alter --broker ID`"
     );
-    tell(&format!("The mode is {mode}."));
+    print_status(&format!("The mode is {mode}."));
     Ok(())
 }
 
@@ -203,7 +203,7 @@ pub(super) fn unpin(args: &UnpinArgs) -> Result<()> {
                     count => total = total.saturating_add(count),
                 }
             }
-            tell(&format!("Unpinned {}.", counted(total, "partition")));
+            print_status(&format!("Unpinned {}.", counted(total, "partition")));
             Ok(())
         }
     })
@@ -244,10 +244,10 @@ pub(super) async fn withdraw(
         "{UNSUPPORTED}"
     );
     if args.cancel {
-        tell(&format!("Ended the {name} of broker {id}."));
+        print_status(&format!("Ended the {name} of broker {id}."));
         return Ok(());
     }
-    tell(&format!("Started the {name} of broker {id}."));
+    print_status(&format!("Started the {name} of broker {id}."));
     let rest = format!("but the {name} continues; `ringlog cluster {name} {id} --cancel` ends it");
     until_stopped(session, &rest, following).await
 }
@@ -269,7 +269,7 @@ pub(super) async fn follow(session: &Session, id: NodeId, withdrawal: Withdrawal
             Withdrawal::Maintenance => (broker.leader_count, "leader"),
         };
         if count == 0 {
-            tell(&format!("Broker {id} has no {noun}s."));
+            print_status(&format!("Broker {id} has no {noun}s."));
             return Ok(());
         }
         let mut line = format!("{} left", counted(count, noun));
@@ -281,7 +281,7 @@ pub(super) async fn follow(session: &Session, id: NodeId, withdrawal: Withdrawal
             line += &format!("; {}", progress(&view, one));
         }
         if line != last {
-            tell(&line);
+            print_status(&line);
             last = line;
         }
         session.reactor.sleep(POLL_INTERVAL).await;

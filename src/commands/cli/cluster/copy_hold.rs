@@ -7,7 +7,7 @@ use clap::Args;
 use ringlog_base::types::{KafkaErrorCode, NodeId};
 use ringlog_clients::client::{Admin, ClientError, ClientRole};
 
-use super::mover::{POLL_INTERVAL, tell, until_stopped};
+use super::mover::{POLL_INTERVAL, print_status, until_stopped};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::prompt::ask_to_proceed;
@@ -33,11 +33,13 @@ pub(super) fn lift(args: &LiftHoldArgs) -> Result<()> {
     session::run(&properties, ClientRole::Admin, move |session| async move {
         let admin = Admin::new(&session.client);
         let Some(id) = held_broker(&admin).await? else {
-            tell("No broker reports a copy hold. Release 0.4.0 shows one only in its log.");
+            print_status("No broker reports a copy hold. Release 0.4.0 shows one only in its log.");
             return Ok(());
         };
         if !is_confirmed {
-            tell("Any other copy of this cluster will lose the objects that this one deletes.");
+            print_status(
+                "Any other copy of this cluster will lose the objects that this one deletes.",
+            );
             ask_to_proceed(&session.signal)?;
         }
         admin.lift_copy_hold(id).await?;
@@ -50,7 +52,7 @@ async fn await_brokers(session: &Session) -> Result<()> {
         while held_broker(&Admin::new(&session.client)).await?.is_some() {
             session.reactor.sleep(POLL_INTERVAL).await;
         }
-        tell("Lifted the copy hold.");
+        print_status("Lifted the copy hold.");
         Ok(())
     };
     let waited = session.reactor.timeout(LIFT_TIME_MAX, waiting).await;
@@ -70,7 +72,7 @@ async fn held_broker(admin: &Admin) -> Result<Option<NodeId>, ClientError> {
 pub(in crate::cli) async fn explain_hold(admin: &Admin, error: ClientError) -> anyhow::Error {
     let may_be_held = error.broker_code() == Some(KafkaErrorCode::POLICY_VIOLATION);
     if may_be_held && matches!(held_broker(admin).await, Ok(Some(_))) {
-        tell(HOLD_NOTICE);
+        print_status(HOLD_NOTICE);
     }
     error.into()
 }

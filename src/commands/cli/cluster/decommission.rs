@@ -10,7 +10,7 @@ use ringlog_control::controller::counts::Goal;
 
 use super::confirm::ConfirmArgs;
 use super::layout::{Layout, Scope};
-use super::mover::{MOVES_CONTINUE, Mover, POLL_INTERVAL, tell, until_stopped};
+use super::mover::{MOVES_CONTINUE, Mover, POLL_INTERVAL, print_status, until_stopped};
 use super::throttles::parse_rate;
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
@@ -58,21 +58,21 @@ async fn decommission(session: &Session, args: &DecommissionArgs) -> Result<()> 
         is_registered || !own_votes.is_empty() || layout.replica_count(id) > 0,
         "the cluster has no node {id}; `ringlog cluster status` lists the nodes"
     );
-    let refusal = |reason: String| anyhow!("cannot decommission node {id}: {reason}");
+    let rejection = |reason: String| anyhow!("cannot decommission node {id}: {reason}");
     let mut others = layout.brokers.iter().filter(|broker| broker.node_id != id);
     if others.all(|broker| broker.is_fenced) {
-        return Err(refusal(
+        return Err(rejection(
             "no other broker is live; start another broker first".to_owned(),
         ));
     }
     if other_voters.is_empty() {
-        return Err(refusal(
+        return Err(rejection(
             "it is the quorum's only voter; add another voter first".to_owned(),
         ));
     }
     let cordoned = layout.cordoned(&mover.admin).await?;
     let moves = layout.plan(&mover.scope, Goal::Drain(id), &cordoned);
-    let moves = moves.map_err(|error| refusal(format!("{error}; start another broker first")))?;
+    let moves = moves.map_err(|error| rejection(format!("{error}; start another broker first")))?;
     layout.check_racks(&moves, &cordoned)?;
     let mut steps = Vec::new();
     if !own_votes.is_empty() {
@@ -91,12 +91,12 @@ async fn decommission(session: &Session, args: &DecommissionArgs) -> Result<()> 
     check_drained(&mover.admin, id).await?;
     for voter in own_votes {
         mover.admin.remove_voter(id, voter.directory_id).await?;
-        tell(&format!("Removed node {id} from the quorum's voters."));
+        print_status(&format!("Removed node {id} from the quorum's voters."));
     }
     if is_registered && !unregister(&mover, args).await? {
         return Ok(());
     }
-    tell(&format!("Node {id} is decommissioned."));
+    print_status(&format!("Node {id} is decommissioned."));
     Ok(())
 }
 
@@ -116,13 +116,13 @@ async fn unregister(mover: &Mover<'_>, args: &DecommissionArgs) -> Result<bool> 
     let mut has_told = false;
     while mover.admin.describe_brokers().await?.iter().any(is_running) {
         if args.no_wait {
-            tell(&format!(
+            print_status(&format!(
                 "Broker {id} has no replicas. Stop it and run the command again."
             ));
             return Ok(false);
         }
         if !std::mem::replace(&mut has_told, true) {
-            tell(&format!(
+            print_status(&format!(
                 "Broker {id} has no replicas. Stop it now; waiting for that."
             ));
         }

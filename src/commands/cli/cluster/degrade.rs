@@ -5,7 +5,7 @@ use clap::Args;
 use ringlog_base::types::NodeId;
 use ringlog_clients::client::{Admin, ClientRole};
 
-use super::mover::tell;
+use super::mover::print_status;
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs};
 
@@ -32,11 +32,11 @@ pub(super) fn run(args: &DegradeArgs) -> Result<()> {
             "this command needs a cluster whose nodes run Ringlog 0.8.0 or later"
         );
         if is_cancelled {
-            tell(&format!(
+            print_status(&format!(
                 "Broker {id} is not degraded. It rejoins each ISR once it has caught up."
             ));
         } else {
-            tell(&format!(
+            print_status(&format!(
                 "Broker {id} is degraded, and leaves the ISRs that can do without it. `ringlog \
                  cluster degrade {id} --cancel` ends that."
             ));

@@ -14,7 +14,7 @@ use super::balance::{POLL_INTERVAL, WithdrawArgs, follow, withdraw};
 use super::catch_up::CatchUp;
 use super::confirm::counted;
 use super::layout::{Layout, id_list};
-use super::mover::{tell, until_stopped};
+use super::mover::{print_status, until_stopped};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, Session};
 
@@ -95,7 +95,7 @@ pub(super) fn run(args: &MaintenanceArgs) -> Result<()> {
 /// Warns first, because a leader without an in-sync follower never moves.
 async fn warn_and_follow(session: &Session, args: &WithdrawArgs) -> Result<()> {
     for risk in risks(session, args.node_id).await {
-        tell(&format!("Warning: {risk}"));
+        print_status(&format!("Warning: {risk}"));
     }
     if !args.no_wait {
         follow(session, args.node_id, Withdrawal::Maintenance).await?;
@@ -112,7 +112,7 @@ async fn require_safety(session: &Session, args: &MaintenanceArgs) -> Result<()>
             follow(session, id, Withdrawal::Maintenance).await?;
             await_safety(session, id, may_wait).await?;
         }
-        tell(&format!("It is safe to stop node {id}."));
+        print_status(&format!("It is safe to stop node {id}."));
         Ok(())
     };
     let Some(seconds) = args.wait_until_safe else {
@@ -136,7 +136,7 @@ async fn await_safety(session: &Session, id: NodeId, may_wait: bool) -> Result<(
         found
             .iter()
             .filter(|it| !printed.contains(*it))
-            .for_each(|it| tell(it));
+            .for_each(|it| print_status(it));
         printed = found;
         ensure!(may_wait, "it is not safe to stop node {id}");
         session.reactor.sleep(POLL_INTERVAL).await;

@@ -24,7 +24,7 @@ pub(super) use command::{ClusterArgs, run};
 pub(super) use confirm::{counted, size_text};
 pub(super) use copy_hold::explain_hold;
 pub(super) use maintenance::{Avoid, check_risks};
-pub(super) use mover::tell;
+pub(super) use mover::print_status;
 use ringlog_launcher::cli::cluster::{local_files, local_nodes, local_security};
 pub(super) use throttles::parse_rate;
 pub(super) use verify::Unverified;

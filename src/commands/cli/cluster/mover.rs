@@ -140,7 +140,7 @@ impl Mover<'_> {
             self.wait_for(batch, &mut progress).await?;
         }
         if !moves.is_empty() {
-            tell(&format!(
+            print_status(&format!(
                 "Reassigned {}.",
                 counted(moves.len(), "partition")
             ));
@@ -160,12 +160,12 @@ impl Mover<'_> {
                 match result {
                     Ok(has_changed) => elected_count += usize::from(has_changed),
                     // The partition still has its previous leader.
-                    Err(error) => tell(&format!("No preferred leader for {error}")),
+                    Err(error) => print_status(&format!("No preferred leader for {error}")),
                 }
             }
         }
         if elected_count > 0 {
-            tell(&format!(
+            print_status(&format!(
                 "Elected {}.",
                 counted(elected_count, "preferred leader")
             ));
@@ -231,7 +231,7 @@ impl Mover<'_> {
             line += &format!("; {stalled}");
         }
         if line != progress.last_report {
-            tell(&line);
+            print_status(&line);
             progress.last_report = line;
         }
     }
@@ -282,7 +282,7 @@ pub(super) fn all_changed(changes: PartitionChanges) -> Result<()> {
 }
 
 /// Prints a line of progress to standard error.
-pub(in crate::cli) fn tell(line: &str) {
+pub(in crate::cli) fn print_status(line: &str) {
     let _ = LogOutput.write_all(format!("{}\n", escape_control(line)).as_bytes());
 }
 

@@ -9,7 +9,9 @@ use ringlog_control::controller::counts::Goal;
 
 use super::confirm::{ConfirmArgs, Plan, counted};
 use super::layout::{Layout, Move, Scope};
-use super::mover::{BATCH_SIZE_MAX, MOVES_CONTINUE, Mover, all_changed, tell, until_stopped};
+use super::mover::{
+    BATCH_SIZE_MAX, MOVES_CONTINUE, Mover, all_changed, print_status, until_stopped,
+};
 use super::throttles::{Unused, parse_rate};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
@@ -81,7 +83,7 @@ async fn rebalance(mover: &Mover<'_>, args: &RebalanceArgs, layout: &Layout) -> 
             .await?
             .is_empty()
     {
-        tell("The cluster is balanced.");
+        print_status("The cluster is balanced.");
         return Ok(());
     }
     if mover
@@ -89,7 +91,7 @@ async fn rebalance(mover: &Mover<'_>, args: &RebalanceArgs, layout: &Layout) -> 
         .await?
     {
         mover.carry_out(&moves).await?;
-        tell("The cluster is balanced.");
+        print_status("The cluster is balanced.");
     }
     Ok(())
 }
@@ -109,7 +111,7 @@ async fn cancel(mover: &Mover<'_>, args: &RebalanceArgs, layout: &Layout) -> Res
             .await?
             .is_empty()
     {
-        tell("No reassignment is in progress.");
+        print_status("No reassignment is in progress.");
         return Ok(());
     }
     let reassignments = counted(moves.len(), "reassignment");
@@ -129,6 +131,6 @@ async fn cancel(mover: &Mover<'_>, args: &RebalanceArgs, layout: &Layout) -> Res
         let targets: BTreeMap<_, _> = batch.iter().map(|one| (one.key.clone(), None)).collect();
         all_changed(mover.admin.alter_reassignments(&targets).await?)?;
     }
-    tell(&format!("Cancelled {reassignments}."));
+    print_status(&format!("Cancelled {reassignments}."));
     mover.clean_up().await
 }

@@ -14,13 +14,13 @@ use crate::cli::terminal::text::write_json;
 /// A parsed format string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RecordFormat {
-    pieces: Vec<Piece>,
+    pieces: Vec<FormatPart>,
     /// Printed for a null key or value.
     null: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Piece {
+enum FormatPart {
     Text(Vec<u8>),
     Topic,
     Partition,
@@ -55,29 +55,29 @@ impl RecordFormat {
                 text.extend(unescape(rest)?);
                 continue;
             };
-            let piece = match token {
-                't' => Piece::Topic,
-                'p' => Piece::Partition,
-                'o' => Piece::Offset,
-                'T' => Piece::Timestamp,
-                'k' => Piece::Key,
-                'K' => Piece::KeySize,
-                's' => Piece::Value,
-                'S' => Piece::ValueSize,
-                'R' => Piece::ValueSizeBinary,
-                'h' => Piece::Headers,
+            let chunk = match token {
+                't' => FormatPart::Topic,
+                'p' => FormatPart::Partition,
+                'o' => FormatPart::Offset,
+                'T' => FormatPart::Timestamp,
+                'k' => FormatPart::Key,
+                'K' => FormatPart::KeySize,
+                's' => FormatPart::Value,
+                'S' => FormatPart::ValueSize,
+                'R' => FormatPart::ValueSizeBinary,
+                'h' => FormatPart::Headers,
                 other => {
                     bail!("unknown %{other} in `{format}`; use %t %p %o %T %k %K %s %S %R or %h")
                 }
             };
             if !text.is_empty() {
-                pieces.push(Piece::Text(std::mem::take(&mut text)));
+                pieces.push(FormatPart::Text(std::mem::take(&mut text)));
             }
-            pieces.push(piece);
+            pieces.push(chunk);
             text = unescape(&part[token.len_utf8()..])?;
         }
         if !text.is_empty() {
-            pieces.push(Piece::Text(text));
+            pieces.push(FormatPart::Text(text));
         }
         Ok(RecordFormat { pieces, null })
     }
@@ -90,18 +90,18 @@ impl RecordFormat {
     ) -> RecordFormat {
         let mut pieces = Vec::new();
         if let Some(key_delimiter) = key_delimiter {
-            pieces.push(Piece::Key);
-            pieces.push(Piece::Text(key_delimiter));
+            pieces.push(FormatPart::Key);
+            pieces.push(FormatPart::Text(key_delimiter));
         }
-        pieces.push(Piece::Value);
-        pieces.push(Piece::Text(delimiter));
+        pieces.push(FormatPart::Value);
+        pieces.push(FormatPart::Text(delimiter));
         RecordFormat { pieces, null }
     }
 
     /// Returns the format that prints one JSON object per line.
     pub(super) fn json() -> RecordFormat {
         RecordFormat {
-            pieces: vec![Piece::Json],
+            pieces: vec![FormatPart::Json],
             null: "",
         }
     }
@@ -115,20 +115,20 @@ impl RecordFormat {
     ) -> IoResult<()> {
         let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i32);
         let null = self.null.as_bytes();
-        for piece in &self.pieces {
-            match piece {
-                Piece::Text(text) => out.write_all(text)?,
-                Piece::Topic => out.write_all(topic.as_bytes())?,
-                Piece::Partition => write!(out, "{partition}")?,
-                Piece::Offset => write!(out, "{}", record.offset)?,
-                Piece::Timestamp => write!(out, "{}", record.timestamp)?,
-                Piece::Key => out.write_all(record.key.unwrap_or(null))?,
-                Piece::KeySize => write!(out, "{}", size(record.key))?,
-                Piece::Value => out.write_all(record.value.unwrap_or(null))?,
-                Piece::ValueSize => write!(out, "{}", size(record.value))?,
-                Piece::ValueSizeBinary => out.write_all(&size(record.value).to_be_bytes())?,
-                Piece::Headers => print_headers(out, record)?,
-                Piece::Json => write_json(out, &record_json(topic, partition, record))?,
+        for chunk in &self.pieces {
+            match chunk {
+                FormatPart::Text(text) => out.write_all(text)?,
+                FormatPart::Topic => out.write_all(topic.as_bytes())?,
+                FormatPart::Partition => write!(out, "{partition}")?,
+                FormatPart::Offset => write!(out, "{}", record.offset)?,
+                FormatPart::Timestamp => write!(out, "{}", record.timestamp)?,
+                FormatPart::Key => out.write_all(record.key.unwrap_or(null))?,
+                FormatPart::KeySize => write!(out, "{}", size(record.key))?,
+                FormatPart::Value => out.write_all(record.value.unwrap_or(null))?,
+                FormatPart::ValueSize => write!(out, "{}", size(record.value))?,
+                FormatPart::ValueSizeBinary => out.write_all(&size(record.value).to_be_bytes())?,
+                FormatPart::Headers => print_headers(out, record)?,
+                FormatPart::Json => write_json(out, &record_json(topic, partition, record))?,
             }
         }
         Ok(())
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_format_is_refused() {
+    fn a_wrong_format_is_rejected() {
         for wrong in ["%q", "100%", r"\w", "%s%"] {
             assert!(RecordFormat::parse(wrong, "").is_err(), "{wrong}");
         }

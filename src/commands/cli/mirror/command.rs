@@ -11,7 +11,7 @@ use super::resume::{self, ResumeArgs};
 use super::status::{self, StatusArgs, unknown};
 use crate::cli::client::properties::WithProperties;
 use crate::cli::client::session::{self, ServerArgs, Session};
-use crate::cli::cluster::tell;
+use crate::cli::cluster::print_status;
 
 /// The arguments of `ringlog mirror`.
 #[derive(Args, Clone, Debug)]
@@ -74,7 +74,7 @@ async fn act(session: &Session, action: &Action) -> Result<()> {
         Action::Promote(args) => promote::run(session, &admin, args).await?,
         Action::Pause { name } => {
             admin.pause_mirror(name).await?;
-            tell(&format!("Paused mirror `{name}`."));
+            print_status(&format!("Paused mirror `{name}`."));
         }
         Action::Resume(args) => resume::run(&admin, args).await?,
         Action::Split {
@@ -88,11 +88,11 @@ async fn act(session: &Session, action: &Action) -> Result<()> {
             };
             admin.change_mirror(name, action).await?;
             let moved = status::describe(&admin, new_name).await?.spec.topics;
-            tell(&format!("Mirror `{new_name}` now copies {moved}."));
+            print_status(&format!("Mirror `{new_name}` now copies {moved}."));
         }
         Action::Delete { name } => {
             ensure!(admin.delete_mirror(name).await?, unknown(name));
-            tell(&format!("Deleted mirror `{name}`."));
+            print_status(&format!("Deleted mirror `{name}`."));
         }
     }
     Ok(())

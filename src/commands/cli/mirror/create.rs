@@ -10,7 +10,7 @@ use ringlog_clients::client::Admin;
 use ringlog_machines::metadata::TopicSelection;
 
 use super::status::{describe, listed};
-use crate::cli::cluster::{counted, parse_rate, tell};
+use crate::cli::cluster::{counted, parse_rate, print_status};
 use crate::cli::time_options::{PointInTime, parse_milliseconds, setting_value};
 
 #[derive(Args, Clone, Debug)]
@@ -113,14 +113,14 @@ pub(super) async fn run(admin: &Admin, args: &CreateArgs, now: Timestamp) -> Res
     }
     let view = describe(admin, &args.name).await?;
     let topics: BTreeSet<_> = view.partitions.iter().map(|it| &it.topic).collect();
-    tell(&format!(
+    print_status(&format!(
         "Mirror `{}` is {}, with {}.",
         view.name,
         view.phase,
         counted(topics.len(), "topic")
     ));
     if topics.is_empty() {
-        tell(
+        print_status(
             "Topics are added when they match. --topics is a regular expression for whole names, \
              such as 'orders|logs-.*', and the source hides topics that its user may not describe.",
         );
@@ -134,12 +134,12 @@ pub(super) async fn run(admin: &Admin, args: &CreateArgs, now: Timestamp) -> Res
     );
     if !left.is_empty() {
         let names = listed(&left);
-        tell(&format!(
+        print_status(&format!(
             "No longer selected, but copied while they exist here: {names}."
         ));
     }
     for problem in &view.problems {
-        tell(&format!("Problem: {problem}"));
+        print_status(&format!("Problem: {problem}"));
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use ringlog_clients::client::{Admin, MirrorPromotion};
 
 use super::status::{describe, faults, group_count, listed, name_of, write_mirror};
 use crate::cli::client::session::Session;
-use crate::cli::cluster::{counted, tell};
+use crate::cli::cluster::{counted, print_status};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::prompt::ask_to_proceed;
@@ -152,7 +152,7 @@ impl Promotion<'_> {
             bail!("cannot print what may be missing, so nothing was changed: {error}");
         }
         for line in self.open_transactions(&view).await {
-            tell(&line);
+            print_status(&line);
         }
         if !is_confirmed {
             ask_to_proceed(&self.session.signal)?;
@@ -167,11 +167,11 @@ impl Promotion<'_> {
     /// Prints the progress until the topics are writable.
     async fn follow(&mut self, is_forced: bool) -> Result<()> {
         let name = self.name;
-        tell("The promotion has started.");
+        print_status("The promotion has started.");
         loop {
             let view = describe(self.admin, name).await?;
             if view.phase == "promoted" {
-                tell(&format!(
+                print_status(&format!(
                     "Mirror `{name}` is promoted, and its topics are writable."
                 ));
                 return Ok(());
@@ -229,7 +229,7 @@ impl Promotion<'_> {
     fn show_more(&mut self, lines: &[String]) {
         for line in lines {
             if !self.shown.contains(line) {
-                tell(line);
+                print_status(line);
                 self.shown.push(line.clone());
             }
         }

@@ -6,7 +6,7 @@ use ringlog_base::protocol::mirror::{MirrorAction, ResumedPartitions};
 use ringlog_base::types::PartitionIndex;
 use ringlog_clients::client::Admin;
 
-use crate::cli::cluster::tell;
+use crate::cli::cluster::print_status;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct ResumeArgs {
@@ -42,9 +42,9 @@ pub(super) async fn run(admin: &Admin, args: &ResumeArgs) -> Result<()> {
             skipped: args.skip_to_start.clone(),
         });
         for skip in admin.change_mirror(&args.name, action).await? {
-            tell(&skip);
+            print_status(&skip);
         }
     }
-    tell(&format!("Resumed mirror `{}`.", args.name));
+    print_status(&format!("Resumed mirror `{}`.", args.name));
     Ok(())
 }

@@ -8,7 +8,7 @@ use clap::Args;
 use ringlog_base::protocol::mirror::{MirrorPartitionView, MirrorView};
 use ringlog_clients::client::Admin;
 
-use crate::cli::cluster::{counted, size_text, tell};
+use crate::cli::cluster::{counted, print_status, size_text};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{or_dash, write_json, write_table};
@@ -34,7 +34,7 @@ pub(super) async fn run(admin: &Admin, args: &StatusArgs) -> Result<()> {
         None => describe_all(admin).await?,
     };
     if views.is_empty() && !args.json {
-        tell("The cluster has no mirrors.");
+        print_status("The cluster has no mirrors.");
     }
     let mut out = Output::new();
     for (index, view) in views.iter().enumerate() {

@@ -21,15 +21,15 @@ fn input_is_cut_at_delimiters_wherever_it_was_read() {
         let expected: Vec<&str> = text.split(delimiter).collect();
         for size in 1..=input.len() {
             let mut splitter = Splitter::new(delimiter.as_bytes().to_vec());
-            let mut pieces = Vec::new();
+            let mut chunks = Vec::new();
             for chunk in input.chunks(size) {
                 splitter.push(chunk);
                 while let Some(piece) = splitter.next() {
-                    pieces.push(String::from_utf8(piece.to_vec()).expect("text"));
+                    chunks.push(String::from_utf8(piece.to_vec()).expect("text"));
                 }
             }
-            pieces.push(String::from_utf8(splitter.rest().to_vec()).expect("text"));
-            assert_eq!(pieces, expected, "{delimiter:?} in chunks of {size}");
+            chunks.push(String::from_utf8(splitter.rest().to_vec()).expect("text"));
+            assert_eq!(chunks, expected, "{delimiter:?} in chunks of {size}");
         }
     }
 }
@@ -46,13 +46,13 @@ fn keys_and_nulls_are_kcats() {
         (b":v", Some(":"), true, (None, Some(b"v"))),
         (b"", None, true, (None, None)),
     ];
-    for (piece, key_delimiter, empty_is_null, expected) in cases {
+    for (chunk, key_delimiter, empty_is_null, expected) in cases {
         let layout = layout(key_delimiter, empty_is_null);
-        let record = layout.record(piece, &[]);
+        let record = layout.record(chunk, &[]);
         assert_eq!(
             (record.key, record.value),
             expected,
-            "{piece:?} {key_delimiter:?}"
+            "{chunk:?} {key_delimiter:?}"
         );
     }
 }

@@ -12,7 +12,7 @@ use super::draft::Draft;
 use super::partition_change::PartitionChange;
 use super::request::{ClusterReply, PartitionResult, Rejection};
 use crate::controller::Controller;
-use crate::controller::placement::Refusal;
+use crate::controller::placement::ApiError;
 
 /// The most partitions that one request unpins.
 const UNPINNED_COUNT_MAX: usize = 1000;
@@ -84,7 +84,7 @@ impl Controller {
         allows_factor_change: bool,
     ) -> Result<(), Rejection> {
         self.check_assignment(target, None)
-            .map_err(|Refusal(code, message)| Rejection::of(code, message))?;
+            .map_err(|ApiError(code, message)| Rejection::of(code, message))?;
         let factor = without(&change.state.replicas, &change.extra.removing).len();
         if !allows_factor_change && factor != target.len() {
             let to = target.len();

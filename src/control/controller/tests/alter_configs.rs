@@ -61,10 +61,10 @@ impl Driven {
         let ControllerResponse::AlterConfigs(results) = self.handle(request) else {
             panic!("another answer");
         };
-        let answered = results
+        let responded = results
             .iter()
             .map(|result| (result.resource_type, result.name.clone()));
-        assert!(answered.eq(named), "one answer a resource, in their order");
+        assert!(responded.eq(named), "one answer a resource, in their order");
         let results = results.into_iter();
         results
             .map(|result| (result.error, result.message))
@@ -141,7 +141,7 @@ fn lists_are_appended_to_and_subtracted_from() {
 }
 
 #[test]
-fn what_a_topic_cannot_have_is_refused_as_kafka_refuses_it() {
+fn what_a_topic_cannot_have_is_rejected_as_kafka_rejects_it() {
     let mut driven = Driven::new();
     driven.created("t");
     let cases = [
@@ -188,8 +188,8 @@ fn what_a_topic_cannot_have_is_refused_as_kafka_refuses_it() {
         ),
     ];
     for (operation, code, message) in cases {
-        let answer = driven.operate((TOPIC, "t"), operation);
-        assert_eq!(answer, refused(code, message), "{operation:?}");
+        let response = driven.operate((TOPIC, "t"), operation);
+        assert_eq!(response, refused(code, message), "{operation:?}");
     }
     let lags = [
         ("min.compaction.lag.ms", SET, Some("100")),
@@ -197,8 +197,8 @@ fn what_a_topic_cannot_have_is_refused_as_kafka_refuses_it() {
     ];
     let message =
         "conflict topic config setting min.compaction.lag.ms (100) > max.compaction.lag.ms (10)";
-    let answer = driven.alter(vec![each(TOPIC, "t", &lags)]);
-    assert_eq!(answer, [refused(KafkaErrorCode::INVALID_CONFIG, message)]);
+    let response = driven.alter(vec![each(TOPIC, "t", &lags)]);
+    assert_eq!(response, [refused(KafkaErrorCode::INVALID_CONFIG, message)]);
     assert_eq!(driven.set_of(&ConfigResource::topic("t")), []);
 }
 
@@ -254,13 +254,13 @@ fn resources_that_there_are_not() {
     let mut seven = Driven::with(config);
     seven.created("t");
     for (resource_type, name, code, message) in cases {
-        let answer = seven.operate((resource_type, name), ("retention.ms", SET, Some("1")));
-        assert_eq!(answer, refused(code, message), "{resource_type} {name:?}");
+        let response = seven.operate((resource_type, name), ("retention.ms", SET, Some("1")));
+        assert_eq!(response, refused(code, message), "{resource_type} {name:?}");
     }
 }
 
 #[test]
-fn what_stands_twice_is_refused() {
+fn what_stands_twice_is_rejected() {
     let mut driven = Driven::new();
     driven.created("t");
     driven.created("u");
@@ -293,9 +293,9 @@ fn a_resource_is_changed_whole_or_not_at_all() {
         ("segment.bytes", SET, Some("bad")),
     ];
     let good = [("retention.ms", SET, Some("2"))];
-    let answers = driven.alter(vec![each(TOPIC, "t", &half), each(TOPIC, "u", &good)]);
-    assert_eq!(answers[0].0, KafkaErrorCode::INVALID_CONFIG);
-    assert_eq!(answers[1], DONE);
+    let responses = driven.alter(vec![each(TOPIC, "t", &half), each(TOPIC, "u", &good)]);
+    assert_eq!(responses[0].0, KafkaErrorCode::INVALID_CONFIG);
+    assert_eq!(responses[1], DONE);
     assert_eq!(driven.of_topic("t", "retention.ms"), None);
     assert_eq!(driven.of_topic("u", "retention.ms").as_deref(), Some("2"));
 }
@@ -338,15 +338,15 @@ fn what_is_set_for_brokers_is_what_new_topics_are_checked_against() {
     assert_eq!(driven.alter(vec![each(BROKER, "", &of_all)]), [DONE]);
     let mut topic = driven.topic("t");
     topic.configs = vec![("min.compaction.lag.ms".to_owned(), Some("60".to_owned()))];
-    let refused = driven.create_one(topic.clone());
-    assert_eq!(refused.0, KafkaErrorCode::INVALID_CONFIG, "{refused:?}");
+    let rejected = driven.create_one(topic.clone());
+    assert_eq!(rejected.0, KafkaErrorCode::INVALID_CONFIG, "{rejected:?}");
     let own = [("log.cleaner.max.compaction.lag.ms", SET, Some("70"))];
     assert_eq!(driven.alter(vec![each(BROKER, &node, &own)]), [DONE]);
     assert_eq!(driven.create_one(topic), DONE);
 }
 
 #[test]
-fn what_a_broker_cannot_have_is_refused() {
+fn what_a_broker_cannot_have_is_rejected() {
     let mut driven = Driven::new();
     let node = driven.controller.config.node_id.to_string();
     // Kafka's code for a wrong value of a broker is INVALID_REQUEST (KAFKA-13609).
@@ -396,9 +396,9 @@ fn what_a_broker_cannot_have_is_refused() {
     ];
     for ((name, value), code, message) in cases {
         for resource in [node.as_str(), ""] {
-            let answer = driven.operate((BROKER, resource), (name, SET, Some(value)));
+            let reply = driven.operate((BROKER, resource), (name, SET, Some(value)));
             assert_eq!(
-                answer,
+                reply,
                 refused(code, message),
                 "{name}={value} of {resource:?}"
             );
@@ -466,12 +466,12 @@ fn a_limit_of_all_brokers_yields_to_this_ones() {
     assert_eq!(driven.operate((BROKER, ""), low), DONE);
     // Without its own limit the broker would have 50 and 10.
     let without = ("log.cleaner.max.compaction.lag.ms", DELETE, None);
-    let answer = driven.operate((BROKER, &node), without);
-    assert_eq!(answer.0, KafkaErrorCode::INVALID_REQUEST, "{answer:?}");
+    let response = driven.operate((BROKER, &node), without);
+    assert_eq!(response.0, KafkaErrorCode::INVALID_REQUEST, "{response:?}");
 }
 
 #[test]
-fn values_that_no_answer_could_hold_are_refused() {
+fn values_that_no_response_could_hold_are_rejected() {
     let mut driven = Driven::new();
     driven.created("t");
     let long = "0:1,".repeat(10_000);

@@ -70,7 +70,7 @@ fn new_partitions_continue_the_numbers_and_leave_the_others_alone() {
 
 /// No startup could create the partition, and it could never be removed.
 #[test]
-fn a_partition_whose_directory_would_have_too_long_a_name_is_refused() {
+fn a_partition_whose_directory_would_have_too_long_a_name_is_rejected() {
     let mut driven = Driven::new();
     let name = "n".repeat(249);
     driven.created(&name);
@@ -86,7 +86,7 @@ fn a_partition_whose_directory_would_have_too_long_a_name_is_refused() {
 }
 
 #[test]
-fn a_request_that_is_no_increase_is_refused_with_kafkas_message() {
+fn a_request_that_is_no_increase_is_rejected_with_kafkas_message() {
     let mut driven = Driven::new();
     let mut topic = driven.topic("a");
     topic.partition_count = 3;
@@ -107,9 +107,9 @@ fn a_request_that_is_no_increase_is_refused_with_kafkas_message() {
         (placed("a", 2, &[&[9]]), no_increase(2)),
     ];
     for (topic, message) in cases {
-        let refused = driven.grow_one(topic.clone());
+        let rejected = driven.grow_one(topic.clone());
         assert_eq!(
-            refused,
+            rejected,
             (KafkaErrorCode::INVALID_PARTITIONS, Some(message)),
             "{topic:?}"
         );
@@ -120,7 +120,7 @@ fn a_request_that_is_no_increase_is_refused_with_kafkas_message() {
 }
 
 #[test]
-fn a_bad_assignment_of_new_partitions_is_refused_with_kafkas_message() {
+fn a_bad_assignment_of_new_partitions_is_rejected_with_kafkas_message() {
     let mut driven = Driven::new();
     driven.register(8, 2);
     driven.created("a");

@@ -293,7 +293,7 @@ proptest! {
         prop_assert_eq!(&recognized(&before), &expected);
 
         let (mut state, cut) = (before.clone(), cut.index(end as usize) as i32);
-        let ids = state.cut(cut.into());
+        let ids = state.truncate_to(cut.into());
         state.restore(&ids, &across_leaders(&[cut]));
         state.extend_history(&before);
         expected.retain(|it| *it < cut - 5);

@@ -136,20 +136,20 @@ fn every_damaged_byte_is_noticed() {
     }
 }
 
-type Spoil = fn(&mut RecoveryCheckpoint);
+type Corrupter = fn(&mut RecoveryCheckpoint);
 
 #[test]
 fn offsets_that_cannot_be_are_no_checkpoint() {
-    let cases: [(&str, Spoil); 4] = [
+    let cases: [(&str, Corrupter); 4] = [
         ("start", |it| it.state.log_start_offset = -1),
         ("end", |it| it.state.log_end_offset = -1),
         ("segment below 0", |it| it.segment_base_offset = -1),
         ("segment behind the end", |it| it.segment_base_offset = 151),
     ];
-    for (name, spoil) in cases {
-        let mut spoilt = checkpoint(2, 0);
-        spoil(&mut spoilt);
-        let decoded = RecoveryCheckpoint::decode(&spoilt.encode());
+    for (name, make_corrupt) in cases {
+        let mut corrupted = checkpoint(2, 0);
+        make_corrupt(&mut corrupted);
+        let decoded = RecoveryCheckpoint::decode(&corrupted.encode());
         assert!(matches!(decoded, Err(FormatError::Content(_))), "{name}");
     }
     // A truncation writes one whose end is before the log's start.

@@ -23,7 +23,7 @@ static QUEUE: LazyLock<LogQueue> = LazyLock::new(|| LogQueue::new(QUEUE_SIZE_MAX
 static HAS_THREAD: AtomicBool = AtomicBool::new(false);
 
 /// The bytes that a ready pipe accepts without blocking (PIPE_BUF).
-const PIECE_SIZE: usize = 4096;
+const CHUNK_SIZE: usize = 4096;
 
 /// Lines lost since the last one that was written.
 static LOST_COUNT: AtomicU64 = AtomicU64::new(0);
@@ -98,12 +98,12 @@ impl Write for LogOutput {
             LOST_COUNT.store(0, Ordering::Relaxed);
             stderr.write_all(dropped_note(lost_count).as_bytes())?;
         }
-        for piece in line.chunks(PIECE_SIZE) {
+        for chunk in line.chunks(CHUNK_SIZE) {
             if !is_ready(&stderr, WAIT_MAX) {
                 LOST_COUNT.store(1, Ordering::Relaxed);
                 break;
             }
-            stderr.write_all(piece)?;
+            stderr.write_all(chunk)?;
         }
         Ok(line.len())
     }

@@ -16,9 +16,13 @@ const PROMPT_POLL_MS: u16 = 100;
 pub fn ask_to_proceed(signal: &FirstSignal) -> Result<()> {
     let _ = LogOutput.write_all(b"Proceed? [y/N] ");
     wait_for_input(signal)?;
-    let mut answer = [0; 16];
-    let size = nix::unistd::read(std::io::stdin(), &mut answer).unwrap_or(0);
-    match answer[..size].trim_ascii().to_ascii_lowercase().as_slice() {
+    let mut response = [0; 16];
+    let size = nix::unistd::read(std::io::stdin(), &mut response).unwrap_or(0);
+    match response[..size]
+        .trim_ascii()
+        .to_ascii_lowercase()
+        .as_slice()
+    {
         b"y" | b"yes" => Ok(()),
         _ => bail!("not confirmed, so nothing was changed; answer y or pass --yes"),
     }

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_refusal_of_an_affinity_counts_as_a_managed_interrupt() {
+    fn only_the_rejection_of_an_affinity_counts_as_a_managed_interrupt() {
         let is_managed =
             |path, code| is_managed_interrupt(Path::new(path), &io::Error::from_raw_os_error(code));
         assert!(is_managed("/proc/irq/40/smp_affinity_list", libc::EIO));

@@ -16,7 +16,7 @@ use super::request::{
     Decision, Partitions, Producer, Summary, TransactionCall, TransactionRequest,
     TransactionResponse,
 };
-use super::transaction::{EPOCH_MAX, Refusal, State, Transaction};
+use super::transaction::{EPOCH_MAX, Rejection, State, Transaction};
 use crate::coordinator::machine::{Now, Output, StateMachine, Token};
 use crate::coordinator::memory::MemoryShare;
 use crate::coordinator::wire::own;
@@ -234,7 +234,7 @@ impl TransactionCoordinator {
         timeout_ms: i32,
         current: Option<Producer>,
         output: &mut Out,
-    ) -> Result<Producer, Refusal> {
+    ) -> Result<Producer, Rejection> {
         if timeout_ms <= 0 || millis(timeout_ms.into()) > self.settings.timeout_max {
             return Err(KafkaErrorCode::INVALID_TRANSACTION_TIMEOUT.into());
         }
@@ -244,7 +244,7 @@ impl TransactionCoordinator {
             if !self.memory.admits_entry(id_size(id)) {
                 return Err(self.out_of_memory(now, id).into());
             }
-            let producer_id = spare_id.ok_or(Refusal::NeedsProducerId)?;
+            let producer_id = spare_id.ok_or(Rejection::NeedsProducerId)?;
             let entry = Entry::new(Transaction::new(producer_id, timeout_ms, now.wall));
             self.memory.resize(0, id_size(id));
             self.entries.insert(own(id), entry);
@@ -297,7 +297,7 @@ impl TransactionCoordinator {
         now: Now,
         request: &mut TransactionRequest,
         output: &mut Out,
-    ) -> Result<TransactionResponse, Refusal> {
+    ) -> Result<TransactionResponse, Rejection> {
         let (id, spare_id) = (&request.transactional_id, request.spare_producer_id);
         Ok(match request.call {
             TransactionCall::Init {
@@ -472,8 +472,8 @@ impl StateMachine for TransactionCoordinator {
         }
         let response = match self.apply(now, &mut request, output) {
             Ok(response) => Ok(response),
-            Err(Refusal::Error(error)) => Err(error.into()),
-            Err(Refusal::NeedsProducerId) => {
+            Err(Rejection::Error(error)) => Err(error.into()),
+            Err(Rejection::NeedsProducerId) => {
                 Ok(TransactionResponse::NeedsProducerId(Box::new(request)))
             }
         };

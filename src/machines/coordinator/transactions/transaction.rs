@@ -56,14 +56,14 @@ impl State {
 
 /// Why a transition did not happen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Refusal {
+pub(super) enum Rejection {
     Error(KafkaErrorCode),
     NeedsProducerId,
 }
 
-impl From<KafkaErrorCode> for Refusal {
-    fn from(error: KafkaErrorCode) -> Refusal {
-        Refusal::Error(error)
+impl From<KafkaErrorCode> for Rejection {
+    fn from(error: KafkaErrorCode) -> Rejection {
+        Rejection::Error(error)
     }
 }
 
@@ -144,7 +144,7 @@ impl Transaction {
         timeout_ms: i32,
         current: Option<Producer>,
         spare_id: Option<ProducerId>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let is_newest = current.is_none_or(|producer| producer == self.producer);
         if !is_newest && (current != self.previous || self.state == State::Ongoing) {
             return Err(KafkaErrorCode::PRODUCER_FENCED.into());
@@ -191,7 +191,7 @@ impl Transaction {
         now: Timestamp,
         producer: Producer,
         is_commit: bool,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, Rejection> {
         self.check(producer)?;
         if self.state == (State::Complete { is_commit }) {
             return Ok(false);
@@ -209,7 +209,7 @@ impl Transaction {
         producer: Producer,
         is_commit: bool,
         spare_id: Option<ProducerId>,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, Rejection> {
         if self.previous == Some(producer) {
             match self.state {
                 State::Prepare { .. } => return Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS.into()),
@@ -234,7 +234,11 @@ impl Transaction {
         Ok(true)
     }
 
-    fn repeat_end(&mut self, is_commit: bool, spare: Option<ProducerId>) -> Result<bool, Refusal> {
+    fn repeat_end(
+        &mut self,
+        is_commit: bool,
+        spare: Option<ProducerId>,
+    ) -> Result<bool, Rejection> {
         if self.state != (State::Complete { is_commit }) {
             // Applications recover from being fenced, but not from an invalid state (KAFKA-20785).
             return Err(match self.was_fenced {
@@ -276,7 +280,7 @@ impl Transaction {
     }
 }
 
-fn first_epoch(spare_id: Option<ProducerId>) -> Result<Producer, Refusal> {
-    let id = spare_id.ok_or(Refusal::NeedsProducerId)?;
+fn first_epoch(spare_id: Option<ProducerId>) -> Result<Producer, Rejection> {
+    let id = spare_id.ok_or(Rejection::NeedsProducerId)?;
     Ok(Producer { id, epoch: 0 })
 }

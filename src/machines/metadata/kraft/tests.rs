@@ -365,7 +365,7 @@ fn change_of_transaction(kind: u8) -> Vec<u8> {
 }
 
 #[test]
-fn unsupported_security_records_are_refused_until_they_are_removed() {
+fn unsupported_security_records_are_rejected_until_they_are_removed() {
     let by_address = |is_removed| quota_of("ip", "connection_creation_rate", is_removed);
     let mutations = |is_removed| quota_of("user", "controller_mutation_rate", is_removed);
     for (what, there, gone) in [
@@ -489,12 +489,12 @@ fn what_is_not_known_is_an_error() {
     ] {
         assert_eq!(Record::decode(&bytes), Err(error), "{bytes:?}");
     }
-    let damaged = {
+    let corrupted = {
         let mut bytes = batch(0, &[topic("x")]);
         *bytes.last_mut().unwrap() ^= 1;
         bytes
     };
-    let read = KraftImage::default().replay_log(&damaged);
+    let read = KraftImage::default().replay_log(&corrupted);
     assert!(matches!(read, Err(KraftError::Batch(_))), "{read:?}");
 }
 

@@ -71,14 +71,14 @@ pub fn translate(
     Ok(image)
 }
 
-fn refuse<T>(what: impl Into<String>) -> Result<T, NotTranslatable> {
+fn reject<T>(what: impl Into<String>) -> Result<T, NotTranslatable> {
     Err(NotTranslatable(what.into()))
 }
 
 /// Checks that this was the only node, as both controller and broker.
 fn check_nodes(kraft: &KraftImage, node_id: NodeId) -> Result<(), NotTranslatable> {
     if kraft.brokers.iter().any(|&broker| broker != node_id) {
-        return refuse(format!(
+        return reject(format!(
             "its metadata lists the brokers {:?}, but only a single-node cluster can be imported; \
              move all partitions to node {node_id} with kafka-reassign-partitions, unregister the \
              other brokers with kafka-cluster, shut Kafka down cleanly and retry",
@@ -86,7 +86,7 @@ fn check_nodes(kraft: &KraftImage, node_id: NodeId) -> Result<(), NotTranslatabl
         ));
     }
     if kraft.voters != [node_id] {
-        return refuse(format!(
+        return reject(format!(
             "its metadata lists the voters {:?}, but only a single node in combined mode \
              (process.roles=broker,controller) can be imported; copy the topics from the running \
              Kafka cluster",
@@ -100,12 +100,12 @@ fn check_nodes(kraft: &KraftImage, node_id: NodeId) -> Result<(), NotTranslatabl
 fn check_state(kraft: &KraftImage) -> Result<(), NotTranslatable> {
     const AGAIN: &str = "start Kafka on this directory and shut it down cleanly";
     if kraft.before_transaction.is_some() {
-        return refuse(format!(
+        return reject(format!(
             "its metadata has an unfinished transaction; {AGAIN}"
         ));
     }
     if MIGRATION_UNDER_WAY.contains(&kraft.zk_migration) {
-        return refuse(format!(
+        return reject(format!(
             "its ZooKeeper migration is unfinished; finish the migration, then {AGAIN}"
         ));
     }
@@ -120,14 +120,14 @@ fn check_partition(
 ) -> Result<(), NotTranslatable> {
     let name = &topic.name;
     if usize::try_from(index) != Ok(expected) || name == CLUSTER_METADATA_TOPIC {
-        return refuse(format!(
+        return reject(format!(
             "its metadata has no partition {expected} of topic {name}"
         ));
     }
     let is_moving =
         !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty();
     if partition.replicas != [node_id] || is_moving {
-        return refuse(format!(
+        return reject(format!(
             "partition {name}-{index} has the replicas {:?}, but only partitions with one replica, \
              on node {node_id}, can be imported; reassign it with kafka-reassign-partitions, shut \
              Kafka down cleanly and retry",
@@ -194,7 +194,7 @@ fn translate_configs(
                 Some(ConfigResourceType::ClientMetrics) => format!("client metrics {resource}"),
                 None => format!("{resource} (resource type {resource_type})"),
             };
-            return refuse(format!(
+            return reject(format!(
                 "{key} is set for {what} in its metadata, but only the configuration of topics and \
                  consumer groups can be imported; remove it with kafka-configs --delete-config, \
                  set it in the properties file if Ringlog supports it, shut Kafka down cleanly and \

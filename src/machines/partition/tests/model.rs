@@ -99,7 +99,7 @@ struct Model {
     ticket: Ticket,
 }
 
-type Answers = BTreeMap<Ticket, (KafkaErrorCode, i64)>;
+type Responses = BTreeMap<Ticket, (KafkaErrorCode, i64)>;
 
 impl Model {
     fn new() -> Model {
@@ -123,14 +123,14 @@ impl Model {
     }
 
     /// Sends an event, and compares the responses with the model's.
-    fn step(&mut self, event: Event, mut expected: Answers) {
+    fn step(&mut self, event: Event, mut expected: Responses) {
         let effects = self.driven.step_at(self.now, event);
-        let mut answers = Answers::new();
+        let mut responses = Responses::new();
         for effect in effects {
             match effect {
                 LeaderEffect::Complete { ticket, outcome } => {
                     assert!(self.answered.insert(ticket), "answered twice: {ticket}");
-                    answers.insert(ticket, (outcome.error, outcome.base_offset));
+                    responses.insert(ticket, (outcome.error, outcome.base_offset));
                 }
                 LeaderEffect::SetTimer(at) => self.timer = Some(at),
                 LeaderEffect::HighWatermark(_) | LeaderEffect::EpochStarted { .. } => {}
@@ -148,7 +148,7 @@ impl Model {
             }
         }
         self.open.retain(|ticket, _| !expected.contains_key(ticket));
-        assert_eq!(answers, expected);
+        assert_eq!(responses, expected);
         assert_eq!(self.driven.leader.high_watermark(), self.high_watermark);
         assert_eq!(self.driven.log.log_end_offset, self.next_offset);
     }
@@ -173,7 +173,7 @@ impl Model {
             batch.producer.as_mut().expect("a producer").producer_id = producer.into();
         }
         let expected = match self.accept(producer, sequence, record_count) {
-            Err(error) => Answers::from([(self.ticket, (error, -1))]),
+            Err(error) => Responses::from([(self.ticket, (error, -1))]),
             Ok(appended) => {
                 let open = Open {
                     acks,
@@ -182,7 +182,7 @@ impl Model {
                     deadline,
                 };
                 self.open.insert(self.ticket, open);
-                Answers::new()
+                Responses::new()
             }
         };
         let ticket = self.ticket;
@@ -248,7 +248,7 @@ impl Model {
         };
         self.progress = progress;
         self.advance();
-        self.step(Event::Progress(progress), Answers::new());
+        self.step(Event::Progress(progress), Responses::new());
     }
 
     /// Lets time pass, with the timer that the leader asked for.
@@ -287,7 +287,7 @@ impl Model {
             self.role = Err(error);
         }
         let told = self.open.keys().map(|&ticket| (ticket, (error, -1)));
-        let expected: Answers = told.collect();
+        let expected: Responses = told.collect();
         self.open.clear();
         self.step(event, expected);
     }
@@ -336,7 +336,7 @@ impl Model {
                     false => AckClass::KillSafe,
                 };
                 self.advance();
-                self.step(Event::PolicyChanged(policy(self.class)), Answers::new());
+                self.step(Event::PolicyChanged(policy(self.class)), Responses::new());
             }
             Op::Resign => self.leave(Event::Resign, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
             Op::LogFailed => self.leave(Event::LogFailed, KafkaErrorCode::KAFKA_STORAGE_ERROR),
@@ -347,7 +347,7 @@ impl Model {
                     self.role = Ok(());
                 }
                 self.advance();
-                self.step(leads(self.epoch), Answers::new());
+                self.step(leads(self.epoch), Responses::new());
             }
         }
     }

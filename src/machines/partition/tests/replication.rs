@@ -239,8 +239,8 @@ fn nothing_is_committed_below_the_minimum_or_while_others_can_be_elected() {
         },
     );
     assert_eq!(driven.leader.high_watermark(), 0);
-    let refused = completed(&driven.produce(batch(1), Acks::All));
-    assert_eq!(refused, [(2, KafkaErrorCode::NOT_ENOUGH_REPLICAS, -1)]);
+    let rejected = completed(&driven.produce(batch(1), Acks::All));
+    assert_eq!(rejected, [(2, KafkaErrorCode::NOT_ENOUGH_REPLICAS, -1)]);
 }
 
 #[test]

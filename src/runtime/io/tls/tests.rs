@@ -108,8 +108,8 @@ fn buffers_of_any_size_arrive_in_order_in_both_directions() {
             let sizes = [0, 1, 5, 4096, 4097, 0, 16384, 16385, 3000, 700_000, 9];
             let sizes = sizes.into_iter().chain([3000; 50]);
             let mut random = fastrand::Rng::with_seed(1);
-            let pieces = sizes.map(|size| (0..size).map(|_| random.u8(..)).collect());
-            let pieces: Vec<Bytes> = pieces.collect();
+            let chunks = sizes.map(|size| (0..size).map(|_| random.u8(..)).collect());
+            let chunks: Vec<Bytes> = chunks.collect();
             let echo = async {
                 let mut bytes = BytesMut::new();
                 while server.0.read(&mut bytes, 1 << 20).await.unwrap() > 0 {
@@ -118,7 +118,7 @@ fn buffers_of_any_size_arrive_in_order_in_both_directions() {
                 server.1.finish().unwrap();
             };
             let send = async {
-                client.1.send(&pieces).await.unwrap();
+                client.1.send(&chunks).await.unwrap();
                 client.1.finish().unwrap();
             };
             let mut received = BytesMut::new();
@@ -133,7 +133,7 @@ fn buffers_of_any_size_arrive_in_order_in_both_directions() {
                 }
             };
             zip(echo, zip(send, receive)).await;
-            assert!(received == pieces.concat());
+            assert!(received == chunks.concat());
             assert!(client.1.sent_bytes().get() > received.len() as u64);
         });
     }

@@ -28,7 +28,7 @@ const SEND_SIZE: usize = 128 << 10;
 /// Smaller buffers are gathered, so that they do not each become a record.
 const GATHERED_SIZE_MAX: usize = 4 << 10;
 /// The socket writes after which a sender lets other tasks run.
-const SENDS_PER_TURN: usize = 4;
+const SENDS_PER_YIELD: usize = 4;
 
 /// The TLS state of a reading half.
 pub(in crate::io) struct TlsReader {
@@ -130,7 +130,7 @@ impl TlsWriter {
     pub(in crate::io) async fn send(
         &self,
         socket: &mut WriterSide,
-        pieces: &[Bytes],
+        chunks: &[Bytes],
     ) -> Result<()> {
         if replace(&mut self.session.borrow_mut().is_output_blocked, true) {
             let message = "the connection was finished, or an earlier send did not complete";
@@ -138,12 +138,12 @@ impl TlsWriter {
         }
         let mut unsent = Unsent {
             first: &[],
-            rest: pieces,
-            size: pieces.iter().map(Bytes::len).sum(),
+            rest: chunks,
+            size: chunks.iter().map(Bytes::len).sum(),
         };
         let mut sends = 0_usize;
         while unsent.size > 0 {
-            if sends > 0 && sends.is_multiple_of(SENDS_PER_TURN) {
+            if sends > 0 && sends.is_multiple_of(SENDS_PER_YIELD) {
                 socket.yield_now().await;
             }
             unsent.encrypt_some(&mut self.session.borrow_mut())?;
@@ -165,15 +165,15 @@ impl TlsWriter {
         before: &[Bytes],
         slice: &mut FileSlice,
     ) -> Result<()> {
-        let mut pieces = before.to_vec();
+        let mut chunks = before.to_vec();
         for count in 1_usize.. {
-            pieces.extend(slice.take_copy(SEND_SIZE)?);
-            if pieces.is_empty() {
+            chunks.extend(slice.take_copy(SEND_SIZE)?);
+            if chunks.is_empty() {
                 break;
             }
-            self.send(socket, &pieces).await?;
-            pieces.clear();
-            if count.is_multiple_of(SENDS_PER_TURN) {
+            self.send(socket, &chunks).await?;
+            chunks.clear();
+            if count.is_multiple_of(SENDS_PER_YIELD) {
                 socket.yield_now().await;
             }
         }

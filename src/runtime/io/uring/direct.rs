@@ -22,8 +22,8 @@ use crate::io::Permit;
 
 /// The retry limit and pause for a read or write that the kernel has not accepted. Any queue makes
 /// progress within 10 s.
-const REFUSALS_MAX: usize = 10_000;
-const REFUSAL_PAUSE: Duration = Duration::from_millis(1);
+const REJECTIONS_MAX: usize = 10_000;
+const REJECTION_PAUSE: Duration = Duration::from_millis(1);
 
 /// Bytes of one operation; the kernel would shorten a larger one.
 const TRANSFER_SIZE_MAX: usize = 1 << 30;
@@ -217,13 +217,13 @@ async fn until_taken<T, F>(handle: &Handle, submit: impl Fn() -> F) -> Result<T>
 where
     F: Future<Output = Result<T>>,
 {
-    let mut refusals = 0;
+    let mut rejections = 0;
     loop {
         match submit().await {
-            Err(error) if is_refusal(&error) && refusals < REFUSALS_MAX => refusals += 1,
+            Err(error) if is_rejection(&error) && rejections < REJECTIONS_MAX => rejections += 1,
             ended => return ended,
         }
-        handle.sleep(REFUSAL_PAUSE).await;
+        handle.sleep(REJECTION_PAUSE).await;
     }
 }
 
@@ -250,7 +250,7 @@ fn explain(error: Error) -> Error {
     }
 }
 
-fn is_refusal(error: &Error) -> bool {
+fn is_rejection(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
 }
 
@@ -265,17 +265,17 @@ mod tests {
     use crate::io::{ReactorOptions, start};
 
     /// Returns the number of submissions and the final error code.
-    fn submitted(answers: &'static [i32]) -> (usize, Option<i32>) {
+    fn submitted(responses: &'static [i32]) -> (usize, Option<i32>) {
         let started = start(ReactorOptions::default(), move |reactor| async move {
             let Side::Uring(handle) = &reactor.side else {
                 panic!("the real machine");
             };
             let count = Cell::new(0);
             let ended = until_taken(handle, || {
-                let answer = answers.get(count.get()).copied();
+                let response = responses.get(count.get()).copied();
                 count.set(count.get() + 1);
-                let answer = answer.map_or(Ok(()), |code| Err(Error::from_raw_os_error(code)));
-                std::future::ready(answer)
+                let response = response.map_or(Ok(()), |code| Err(Error::from_raw_os_error(code)));
+                std::future::ready(response)
             });
             let code = ended.await.err().and_then(|error| error.raw_os_error());
             (count.get(), code)

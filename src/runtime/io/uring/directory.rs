@@ -136,7 +136,7 @@ impl Handle {
     ) -> Result<()> {
         let path = path.to_owned();
         // Two concurrent replacements would write to the same temporary file.
-        let _turn = self.replace_turn(path.clone()).await;
+        let _turn = self.replace_permit(path.clone()).await;
         self.blocking(move || replace(&path, &contents, &devices))
             .await
     }

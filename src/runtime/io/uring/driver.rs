@@ -118,7 +118,7 @@ impl Driver {
                 polling.record(allowed, self.spin_time.get() - before);
             } else if self.now().since(served_at) >= BUSY_INTERVAL {
                 self.ring.enter(false);
-                served_at = self.note_absence(served_at);
+                served_at = self.record_absence(served_at);
                 self.timers.fire(served_at);
             }
             futures_lite::future::yield_now().await;
@@ -129,7 +129,7 @@ impl Driver {
 
     /// Returns the time, and records an absence if the ring was last served long before.
     #[inline]
-    fn note_absence(&self, served_at: Monotonic) -> Monotonic {
+    fn record_absence(&self, served_at: Monotonic) -> Monotonic {
         let now = self.now();
         if now.since(served_at) >= ABSENCE_MIN
             && let Some(metrics) = self.metrics.get()
@@ -142,14 +142,14 @@ impl Driver {
 
     /// Waits until a task is runnable, and returns the time.
     fn wait(&self, alarms: &mut Alarms, spin: Duration, served_at: Monotonic) -> Monotonic {
-        let mut now = self.note_absence(served_at);
+        let mut now = self.record_absence(served_at);
         let began = now;
         loop {
             let deadline = self.timers.earliest();
             let (polled_at, is_spinning) = (now, now.since(began) < spin);
             if is_spinning || deadline.is_some_and(|it| it <= now) {
                 self.ring.enter(false);
-                now = self.note_absence(polled_at);
+                now = self.record_absence(polled_at);
             } else {
                 if let Some(deadline) = deadline {
                     self.set_timeout(alarms, now, deadline);

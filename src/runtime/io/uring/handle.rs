@@ -417,11 +417,11 @@ impl Handle {
 
     /// Waits until no other task of this shard replaces this file, and returns a guard for doing
     /// so.
-    pub(super) async fn replace_turn(&self, path: PathBuf) -> ReplaceTurn {
+    pub(super) async fn replace_permit(&self, path: PathBuf) -> ReplacePermit {
         loop {
             let released = self.inner.path_released.notified();
             if self.inner.paths_replaced.borrow_mut().insert(path.clone()) {
-                return ReplaceTurn {
+                return ReplacePermit {
                     inner: Rc::clone(&self.inner),
                     path,
                 };
@@ -431,13 +431,13 @@ impl Handle {
     }
 }
 
-/// See [`Handle::replace_turn`].
-pub(super) struct ReplaceTurn {
+/// See [`Handle::replace_permit`].
+pub(super) struct ReplacePermit {
     inner: Rc<HandleInner>,
     path: PathBuf,
 }
 
-impl Drop for ReplaceTurn {
+impl Drop for ReplacePermit {
     fn drop(&mut self) {
         self.inner.paths_replaced.borrow_mut().remove(&self.path);
         self.inner.path_released.notify_all();

@@ -20,7 +20,7 @@ use super::wakes::locked;
 use crate::io::Notify;
 
 /// Messages that a shard takes from its channel before its other tasks run.
-const TURN_MESSAGE_COUNT_MAX: usize = 1024;
+const MESSAGES_PER_YIELD_MAX: usize = 1024;
 
 /// The channels of a mesh.
 pub struct UringMeshBuilder<M: Send + 'static> {
@@ -118,7 +118,7 @@ impl<M> Port<M> {
         *locked(&self.waker) = Some(cx.waker().clone());
         // A swap, to see the messages of all senders that found the flag clear.
         self.needs_wake.swap(true, SeqCst);
-        for _ in 0..TURN_MESSAGE_COUNT_MAX {
+        for _ in 0..MESSAGES_PER_YIELD_MAX {
             match receiver.try_recv() {
                 Ok(Envelope::Message { from, message }) => inbox.push(from.index(), message),
                 Ok(Envelope::Joined) => {

@@ -138,7 +138,7 @@ impl UringCachedFile {
         range: Range<u64>,
         inspect: impl FnOnce(Vec<u8>) -> T + Send + 'static,
     ) -> Result<T> {
-        let _turn = self.load_turn(&range).await?;
+        let _turn = self.load_permit(&range).await?;
         let file = self.shared.get()?;
         let loading = self
             .handle
@@ -147,7 +147,7 @@ impl UringCachedFile {
     }
 
     /// Waits for a thread. The disk starts meanwhile, so the threads do not limit its queue.
-    async fn load_turn(&self, range: &Range<u64>) -> Result<Permit> {
+    async fn load_permit(&self, range: &Range<u64>) -> Result<Permit> {
         if let Some(turn) = self.handle.loads().try_acquire(1) {
             return Ok(turn);
         }

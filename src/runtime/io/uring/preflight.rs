@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn kernels_whose_io_uring_finds_no_files_are_refused() {
+    fn kernels_whose_io_uring_finds_no_files_are_rejected() {
         let old_debian = "#1 SMP Debian 5.10.158-2 (2022-12-13)";
         let debian = "#1 SMP Debian 5.10.162-1 (2023-01-21)";
         let cases = [
@@ -260,8 +260,8 @@ mod tests {
             ("6.18.44-fc-v595", "", false),
             ("odd", "", false),
         ];
-        for (release, version, refused) in cases {
-            assert_eq!(is_too_old(release, version), refused, "{release}");
+        for (release, version, rejected) in cases {
+            assert_eq!(is_too_old(release, version), rejected, "{release}");
         }
     }
 

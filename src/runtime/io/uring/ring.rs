@@ -253,12 +253,12 @@ impl Ring {
             may_sleep &= state.queued.is_empty();
             let has_work = !queue.is_empty() || queue.taskrun() || queue.cq_overflow();
             drop(queue);
-            let is_refused = (has_work || may_sleep) && !state.submit(may_sleep);
+            let is_rejected = (has_work || may_sleep) && !state.submit(may_sleep);
             state.reap();
             // A pause of the process ends a sleep without its completions. They must be collected
             // before any timeout fires.
             let has_slept = std::mem::take(&mut may_sleep);
-            if !has_slept && (is_refused || state.queued.is_empty()) {
+            if !has_slept && (is_rejected || state.queued.is_empty()) {
                 return;
             }
         }

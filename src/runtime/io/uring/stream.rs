@@ -36,7 +36,7 @@ const SCRATCH_SIZE: usize = 64 << 10;
 /// to learn the next frame's size and provide a buffer.
 const BULK_HEAD_SIZE: usize = 2 << 10;
 /// Buffers in one vectored write (IOV_MAX).
-const PIECES_PER_SEND_MAX: usize = 1024;
+const CHUNKS_PER_SEND_MAX: usize = 1024;
 /// Bytes that the kernel accepts for a slow peer beyond those in flight. Without a limit it takes
 /// several MB, which may be read from disk for a client that never wants them.
 const UNSENT_SIZE_MAX: u32 = 512 << 10;
@@ -46,9 +46,9 @@ const BULK_UNSENT_SIZE_MAX: u32 = 2 << 20;
 const BULK_SIZE_MIN: u64 = 64 << 20;
 /// The most bytes that are read at once, and before other tasks and completions run. The kernel
 /// would copy all that the socket holds: up to 30 MB, which takes 20 ms.
-const BYTES_READ_PER_TURN_MAX: usize = 256 << 10;
+const BYTES_READ_PER_YIELD_MAX: usize = 256 << 10;
 /// Bytes after which a writer yields to completions and other tasks, even if the peer accepts more.
-const BYTES_PER_TURN_MAX: usize = 2 << 20;
+const BYTES_PER_YIELD_MAX: usize = 2 << 20;
 /// The retry interval for a full socket whose peer has closed its side.
 const HALF_CLOSED_PAUSE: Duration = Duration::from_millis(5);
 
@@ -76,7 +76,7 @@ struct Connection {
 pub struct UringReader {
     connection: Rc<Connection>,
     /// Bytes read since the last yield.
-    read_in_turn: usize,
+    read_since_yield: usize,
     /// The last read drained the socket, so the next one waits first.
     is_drained: bool,
     /// The wait for more bytes. It outlives a dropped read, so that the next one can continue it.
@@ -93,7 +93,7 @@ pub struct UringWriter {
     is_bulk: bool,
     is_zero_copy_ready: bool,
     /// Bytes sent from files since other tasks last ran.
-    file_bytes_in_turn: usize,
+    file_bytes_since_yield: usize,
 }
 
 /// Closes the connection, if it still exists.
@@ -169,7 +169,7 @@ impl UringStream {
     pub(in crate::io) fn split(self) -> Result<(UringReader, UringWriter, UringCloser)> {
         let reader = UringReader {
             connection: Rc::clone(&self.connection),
-            read_in_turn: 0,
+            read_since_yield: 0,
             is_drained: false,
             readable: None,
             low_water: LowWater::new(),
@@ -183,7 +183,7 @@ impl UringStream {
             is_broken: false,
             is_bulk: false,
             is_zero_copy_ready: false,
-            file_bytes_in_turn: 0,
+            file_bytes_since_yield: 0,
         };
         Ok((reader, writer, closer))
     }
@@ -249,12 +249,12 @@ impl Connection {
     }
 
     /// Sends as much as the socket accepts now. Returns `None` if it accepts nothing.
-    fn send(&self, pieces: &[IoSlice<'_>], flags: libc::c_int) -> Result<Option<usize>> {
+    fn send(&self, chunks: &[IoSlice<'_>], flags: libc::c_int) -> Result<Option<usize>> {
         let flags = flags | libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
         loop {
-            let sent = match pieces {
+            let sent = match chunks {
                 [only] => self.socket.send_with_flags(only, flags),
-                _ => self.socket.send_vectored_with_flags(pieces, flags),
+                _ => self.socket.send_vectored_with_flags(chunks, flags),
             };
             match sent {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
@@ -315,11 +315,11 @@ impl UringReader {
         into: &mut impl ReadTarget,
         size_max: usize,
     ) -> Result<usize> {
-        if self.read_in_turn >= BYTES_READ_PER_TURN_MAX {
-            self.read_in_turn = 0;
+        if self.read_since_yield >= BYTES_READ_PER_YIELD_MAX {
+            self.read_since_yield = 0;
             self.connection.handle.yield_now().await;
         }
-        let size_max = size_max.min(BYTES_READ_PER_TURN_MAX);
+        let size_max = size_max.min(BYTES_READ_PER_YIELD_MAX);
         loop {
             if self.is_drained {
                 self.wait_for_bytes().await?;
@@ -330,8 +330,8 @@ impl UringReader {
                 self.connection.registration.mark_drained();
             }
             if let Some(received) = received {
-                self.read_in_turn += received.size;
-                self.low_water.note_read(received.size);
+                self.read_since_yield += received.size;
+                self.low_water.record_read(received.size);
                 return Ok(received.size);
             }
         }
@@ -364,7 +364,7 @@ impl UringReader {
             }
         };
         self.low_water.end_wait(waited.is_none());
-        (self.is_drained, self.read_in_turn) = (false, 0);
+        (self.is_drained, self.read_since_yield) = (false, 0);
         let Some(waited) = waited else { return Ok(()) };
         self.readable = None;
         waited.map(drop)
@@ -388,12 +388,12 @@ impl UringReader {
 }
 
 impl UringWriter {
-    pub(in crate::io) async fn send(&mut self, pieces: &[Bytes]) -> Result<()> {
-        self.send_with(pieces, 0).await
+    pub(in crate::io) async fn send(&mut self, chunks: &[Bytes]) -> Result<()> {
+        self.send_with(chunks, 0).await
     }
 
     /// Sends all buffers, with additional flags of sendmsg(2).
-    async fn send_with(&mut self, pieces: &[Bytes], flags: libc::c_int) -> Result<()> {
+    async fn send_with(&mut self, chunks: &[Bytes], flags: libc::c_int) -> Result<()> {
         if self.is_broken {
             return Err(Error::new(
                 ErrorKind::BrokenPipe,
@@ -408,17 +408,17 @@ impl UringWriter {
                 .set_tcp_notsent_lowat(BULK_UNSENT_SIZE_MAX)?;
         }
         let mut left = Unsent {
-            pieces,
+            chunks,
             sent_of_first: 0,
         };
         left.advance(0);
         let mut sent_in_turn = 0;
-        while !left.pieces.is_empty() {
-            if sent_in_turn >= BYTES_PER_TURN_MAX {
+        while !left.chunks.is_empty() {
+            if sent_in_turn >= BYTES_PER_YIELD_MAX {
                 sent_in_turn = 0;
                 self.yield_now().await;
             }
-            let sent = match left.pieces {
+            let sent = match left.chunks {
                 [_] => self.connection.send(&[IoSlice::new(left.first())], flags),
                 _ => self.connection.send(&left.gather(), flags),
             };
@@ -457,34 +457,34 @@ impl UringWriter {
 
 /// The unsent part of the buffers. The first buffer is never empty.
 struct Unsent<'a> {
-    pieces: &'a [Bytes],
+    chunks: &'a [Bytes],
     sent_of_first: usize,
 }
 
 impl<'a> Unsent<'a> {
     fn first(&self) -> &'a [u8] {
-        &self.pieces[0][self.sent_of_first..]
+        &self.chunks[0][self.sent_of_first..]
     }
 
     fn gather(&self) -> Vec<IoSlice<'a>> {
-        let count = self.pieces.len().min(PIECES_PER_SEND_MAX);
+        let count = self.chunks.len().min(CHUNKS_PER_SEND_MAX);
         let mut slices = Vec::with_capacity(count);
         slices.push(IoSlice::new(self.first()));
         slices.extend(
-            self.pieces[1..count]
+            self.chunks[1..count]
                 .iter()
-                .map(|piece| IoSlice::new(piece)),
+                .map(|chunk| IoSlice::new(chunk)),
         );
         slices
     }
 
     fn advance(&mut self, size: usize) {
         self.sent_of_first += size;
-        while let Some(first) = self.pieces.first()
+        while let Some(first) = self.chunks.first()
             && self.sent_of_first >= first.len()
         {
             self.sent_of_first -= first.len();
-            self.pieces = &self.pieces[1..];
+            self.chunks = &self.chunks[1..];
         }
     }
 }

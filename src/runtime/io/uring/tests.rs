@@ -76,8 +76,8 @@ fn the_kernel_takes_little_for_a_peer_that_reads_nothing() {
         let accepted = listener.accept().await.unwrap();
         let (_reader, mut writer, _closer) = reactor.adopt(accepted).unwrap().split().unwrap();
         let taken = writer.sent_bytes();
-        let pieces = vec![Bytes::from(vec![7; 64 << 10]); 64];
-        assert!(poll_once(writer.send(&pieces)).await.is_none());
+        let chunks = vec![Bytes::from(vec![7; 64 << 10]); 64];
+        assert!(poll_once(writer.send(&chunks)).await.is_none());
         taken.get()
     });
     assert!(taken < TAKEN_MAX, "{taken} bytes");

@@ -73,8 +73,8 @@ impl DynamicBrokerConfig {
         cluster: Arc<Overrides>,
         node: Arc<Overrides>,
     ) -> (DynamicBrokerConfig, Vec<String>) {
-        let (mut settings, refused) = self.layered(&cluster, &node);
-        let mut left_out: Vec<_> = refused.iter().map(ToString::to_string).collect();
+        let (mut settings, rejected) = self.layered(&cluster, &node);
+        let mut left_out: Vec<_> = rejected.iter().map(ToString::to_string).collect();
         while let Some(mistake) = together::first_mistake(&settings) {
             let reset = [mistake.name, mistake.other].map(|name| self.reset(&mut settings, name));
             assert!(reset.contains(&true), "the file's own settings go together");
@@ -98,7 +98,7 @@ impl DynamicBrokerConfig {
         node: &Overrides,
     ) -> (Settings, Vec<InvalidBrokerConfig>) {
         let mut settings = self.started.settings.clone();
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         for (source, overrides) in [
             (Source::DynamicDefaultBroker, cluster),
             (Source::DynamicBroker, node),
@@ -110,11 +110,11 @@ impl DynamicBrokerConfig {
                 match dynamic_setting(name, text, &source) {
                     Ok(Some(setting)) => settings.put(setting),
                     Ok(None) => {}
-                    Err(error) => refused.push(error),
+                    Err(error) => rejected.push(error),
                 }
             }
         }
-        (settings, refused)
+        (settings, rejected)
     }
 
     /// Resets a key to its value from the file. Returns whether it had a dynamic override.
@@ -189,8 +189,8 @@ impl DynamicBrokerConfig {
             BrokerLevel::Cluster => (overrides, &*self.node),
             BrokerLevel::Node => (&*self.cluster, overrides),
         };
-        let (settings, refused) = self.layered(cluster, node);
-        if let Some(error) = refused.into_iter().find(|error| error.is_about(overrides)) {
+        let (settings, rejected) = self.layered(cluster, node);
+        if let Some(error) = rejected.into_iter().find(|error| error.is_about(overrides)) {
             return Err(error);
         }
         let Some(mistake) = together::first_mistake(&settings) else {

@@ -8,7 +8,7 @@ use ringlog_base::types::Offset;
 
 /// One corruption of a log file.
 #[derive(Clone, Debug)]
-pub(in crate::sim) struct Damage {
+pub(in crate::sim) struct Corruption {
     /// From the first affected batch to the end of its segment, because later batches may be
     /// reachable only through that one.
     pub(in crate::sim) unreadable: Range<Offset>,
@@ -19,11 +19,11 @@ pub(in crate::sim) struct Damage {
     pub(in crate::sim) is_newest: bool,
 }
 
-impl Damage {
+impl Corruption {
     /// Corruption of the recovery checkpoint, which affects no record. Recovery may begin earlier,
     /// or the log may stay offline, provided that this is reported.
-    pub(in crate::sim) fn of_checkpoint() -> Damage {
-        Damage {
+    pub(in crate::sim) fn of_checkpoint() -> Corruption {
+        Corruption {
             unreadable: Offset::MAX..Offset::MAX,
             silent_from: Offset::MAX,
             is_newest: false,
@@ -38,30 +38,30 @@ impl Damage {
 
 /// All corruption of one partition.
 #[derive(Debug, Default)]
-pub(in crate::sim) struct Damages {
-    all: Vec<Damage>,
+pub(in crate::sim) struct Corruptions {
+    all: Vec<Corruption>,
     /// The corruption since a broker last began to serve.
-    unjudged: Vec<Damage>,
+    unjudged: Vec<Corruption>,
     /// The broker has reported the corruption, with its file and position.
     is_reported: bool,
 }
 
-impl Damages {
-    pub(super) fn add(&mut self, damage: Damage) {
-        if damage.is_newest {
-            self.ends_before(damage.silent_from);
+impl Corruptions {
+    pub(super) fn add(&mut self, corruption: Corruption) {
+        if corruption.is_newest {
+            self.ends_before(corruption.silent_from);
         }
-        self.all.push(damage.clone());
-        self.unjudged.push(damage);
+        self.all.push(corruption.clone());
+        self.unjudged.push(corruption);
     }
 
     /// Records that only zeros remain from `offset` on. If a segment began there, the previous one
     /// is now the newest with data, and nothing shows a loss at its end.
     fn ends_before(&mut self, offset: Offset) {
-        for damage in &mut self.all {
-            if !damage.is_newest && damage.unreadable.end == offset {
-                damage.is_newest = true;
-                self.unjudged.push(damage.clone());
+        for corruption in &mut self.all {
+            if !corruption.is_newest && corruption.unreadable.end == offset {
+                corruption.is_newest = true;
+                self.unjudged.push(corruption.clone());
             }
         }
     }
@@ -70,14 +70,15 @@ impl Damages {
     /// write was not the log's end, unless a later record was seen since. No record was seen from
     /// `seen_end` on.
     pub(super) fn judge_again(&mut self, seen_end: Offset) {
-        let at_end = self.all.iter().filter(|damage| damage.is_newest);
-        let silent = at_end.filter(|damage| (seen_end..Offset::MAX).contains(&damage.silent_from));
+        let at_end = self.all.iter().filter(|corruption| corruption.is_newest);
+        let silent =
+            at_end.filter(|corruption| (seen_end..Offset::MAX).contains(&corruption.silent_from));
         self.unjudged.extend(silent.cloned());
     }
 
     /// Returns whether any segment is corrupt.
     pub(super) fn touch_records(&self) -> bool {
-        !self.all.iter().all(Damage::brings_back)
+        !self.all.iter().all(Corruption::brings_back)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -94,43 +95,46 @@ impl Damages {
 
     /// Returns where reading may resume after a failure at `offset`, or `None` if it must not fail
     /// there.
-    pub(super) fn readable_behind(&self, offset: Offset) -> Option<Offset> {
-        let here = self.all.iter().map(|damage| &damage.unreadable);
+    pub(super) fn readable_after(&self, offset: Offset) -> Option<Offset> {
+        let here = self.all.iter().map(|corruption| &corruption.unreadable);
         let here = here.filter(|unreadable| unreadable.contains(&offset));
         here.map(|unreadable| unreadable.end).max()
     }
 
-    /// Returns the offset from which records may be lost, once a broker serves. `cut_end` is where
-    /// recovery has reported a truncation, if it has.
-    pub(super) fn judge(&mut self, cut_end: Option<Offset>) -> Option<Offset> {
+    /// Returns the offset from which records may be lost, once a broker serves. `truncated_end` is
+    /// where recovery has reported a truncation, if it has.
+    pub(super) fn judge(&mut self, truncated_end: Option<Offset>) -> Option<Offset> {
         let unjudged = std::mem::take(&mut self.unjudged);
-        let silent = unjudged.iter().filter(|damage| damage.is_newest);
-        let silent = silent.map(|damage| damage.silent_from);
+        let silent = unjudged.iter().filter(|corruption| corruption.is_newest);
+        let silent = silent.map(|corruption| corruption.silent_from);
         let silent = silent.filter(|&from| from < Offset::MAX).min();
-        let Some(cut_end) = cut_end else {
+        let Some(truncated_end) = truncated_end else {
             return silent;
         };
-        let starts = self.all.iter().map(|damage| damage.unreadable.start);
-        let cut = starts.min().map(|start| start.max(cut_end));
+        let starts = self
+            .all
+            .iter()
+            .map(|corruption| corruption.unreadable.start);
+        let cut = starts.min().map(|start| start.max(truncated_end));
         [silent, cut].into_iter().flatten().min()
     }
 
     /// Records that the log may now end at or after `offset`. New records go into the segment that
     /// has the end, and may be reachable only through its corrupt part.
     pub(super) fn may_end_from(&mut self, offset: Offset) {
-        for damage in self.all.iter_mut().chain(&mut self.unjudged) {
-            if damage.unreadable.end >= offset {
-                damage.unreadable.end = Offset::MAX;
-                damage.is_newest = true;
+        for corruption in self.all.iter_mut().chain(&mut self.unjudged) {
+            if corruption.unreadable.end >= offset {
+                corruption.unreadable.end = Offset::MAX;
+                corruption.is_newest = true;
             }
         }
     }
 
     /// A power cut may remove the data after a corruption, which was the evidence for it.
     pub(super) fn power_cut(&mut self) {
-        for damage in &mut self.unjudged {
-            if damage.is_newest {
-                damage.silent_from = damage.unreadable.start;
+        for corruption in &mut self.unjudged {
+            if corruption.is_newest {
+                corruption.silent_from = corruption.unreadable.start;
             }
         }
     }

@@ -19,7 +19,7 @@ mod partition;
 mod records;
 mod topics;
 
-pub(super) use damage::Damage;
+pub(super) use damage::Corruption;
 pub(super) use groups::{
     Fate, GroupChecker, GroupHistory, Lease, Membership, OffsetKey, Tick, TopicIds, Window,
     check_fenced_commit,

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use ringlog_base::types::Offset;
 
-use super::damage::{Damage, Damages};
+use super::damage::{Corruption, Corruptions};
 use super::invariant::{Invariant, Violation};
 use super::records::{Guarantee, Record};
 
@@ -72,7 +72,7 @@ pub(in crate::sim) struct PartitionChecker {
     start_epoch: u64,
     /// Records before this offset may be deleted, because a client has requested it.
     start_ceiling: Offset,
-    damages: Damages,
+    corruptions: Corruptions,
     /// The log stays offline in this broker incarnation.
     is_offline: bool,
 }
@@ -163,48 +163,48 @@ impl PartitionChecker {
     /// Forgets the facts of a deleted topic. Keeps the corruption, because responses in flight may
     /// reflect a truncation that it caused.
     pub(in crate::sim) fn forget_facts(&mut self) {
-        let damages = std::mem::take(&mut self.damages);
+        let corruptions = std::mem::take(&mut self.corruptions);
         *self = PartitionChecker {
-            damages,
+            corruptions,
             ..PartitionChecker::default()
         };
     }
 
     /// Records the corruption of one of the log's files.
-    pub(in crate::sim) fn damaged(&mut self, damage: Damage) {
-        if damage.brings_back() {
+    pub(in crate::sim) fn corrupted(&mut self, corruption: Corruption) {
+        if corruption.brings_back() {
             self.start_floor = 0;
             self.start_epoch += 1;
-            self.damages.judge_again(self.certain_end(|_| true));
+            self.corruptions.judge_again(self.certain_end(|_| true));
         }
-        self.damages.add(damage);
+        self.corruptions.add(corruption);
     }
 
     /// Returns whether any of the log's files was ever corrupted.
-    pub(in crate::sim) fn is_damaged(&self) -> bool {
-        !self.damages.is_empty()
+    pub(in crate::sim) fn is_corrupt(&self) -> bool {
+        !self.corruptions.is_empty()
     }
 
     /// Records that the broker has reported corruption, with its file and position.
-    pub(in crate::sim) fn damage_reported(&mut self) {
-        self.damages.reported();
+    pub(in crate::sim) fn corruption_reported(&mut self) {
+        self.corruptions.reported();
     }
 
-    pub(in crate::sim) fn is_damage_reported(&self) -> bool {
-        self.damages.is_reported()
+    pub(in crate::sim) fn is_corruption_reported(&self) -> bool {
+        self.corruptions.is_reported()
     }
 
     /// Returns where reading may resume after a failure at `offset`, or `None` if it must not fail
     /// there.
-    pub(in crate::sim) fn readable_behind(&self, offset: Offset) -> Option<Offset> {
-        self.damages.readable_behind(offset)
+    pub(in crate::sim) fn readable_after(&self, offset: Offset) -> Option<Offset> {
+        self.corruptions.readable_after(offset)
     }
 
-    /// Called when a broker serves after corruption. `cut_end` is where its recovery has reported a
-    /// truncation, if it has; records whose loss was not reported must still exist. Returns whether
-    /// any may be lost.
-    pub(in crate::sim) fn judge_damage(&mut self, cut_end: Option<Offset>) -> bool {
-        let Some(from) = self.damages.judge(cut_end) else {
+    /// Called when a broker serves after corruption. `truncated_end` is where its recovery has
+    /// reported a truncation, if it has; records whose loss was not reported must still exist.
+    /// Returns whether any may be lost.
+    pub(in crate::sim) fn judge_corruption(&mut self, truncated_end: Option<Offset>) -> bool {
+        let Some(from) = self.corruptions.judge(truncated_end) else {
             return false;
         };
         self.doubt_from(from);
@@ -306,9 +306,9 @@ impl PartitionChecker {
 
     /// Checks that no record that was read or acknowledged is lost if the log ends at `end`.
     pub(in crate::sim) fn check_end(&self, end: Offset) -> Result<(), Violation> {
-        let mut behind = self.facts.range(end..);
-        match behind.find(|(_, fact)| !fact.is_doubtful()) {
-            Some((offset, fact)) if self.damages.touch_records() => {
+        let mut after = self.facts.range(end..);
+        match after.find(|(_, fact)| !fact.is_doubtful()) {
+            Some((offset, fact)) if self.corruptions.touch_records() => {
                 let text = format!(
                     "the log ends at {end}: {} at offset {offset} is missing, and the loss was not \
                      reported",
@@ -331,12 +331,12 @@ impl PartitionChecker {
         if self.end_survives == Some(Survives::Kill) {
             self.end_seen = safe_end;
         }
-        self.damages.power_cut();
+        self.corruptions.power_cut();
     }
 
     fn doubt_from(&mut self, offset: Offset) {
         self.power_cut_count += 1;
-        self.damages.may_end_from(offset);
+        self.corruptions.may_end_from(offset);
         for fact in self.facts.range_mut(offset..).map(|(_, fact)| fact) {
             fact.doubtful_since.get_or_insert(self.power_cut_count);
         }
@@ -376,8 +376,8 @@ impl PartitionChecker {
     fn lose_from(&mut self, offset: Offset) {
         let since = self.facts[&offset].doubtful_since;
         let since = since.expect("only what is doubtful may be lost");
-        let behind = self.facts.range(offset..);
-        let lost: Vec<_> = behind
+        let after = self.facts.range(offset..);
+        let lost: Vec<_> = after
             .filter(|(_, fact)| fact.is_doubtful() && fact.made_after < since)
             .map(|(&offset, fact)| (offset, fact.record))
             .collect();
@@ -415,10 +415,10 @@ impl PartitionChecker {
         {
             self.must_be_lost(before, at, record, offset)?;
         }
-        while let Some((behind, at)) = self.neighbour(record, false)
+        while let Some((after, at)) = self.neighbour(record, false)
             && at < offset
         {
-            self.must_be_lost(behind, at, record, offset)?;
+            self.must_be_lost(after, at, record, offset)?;
         }
         Ok(())
     }

@@ -52,7 +52,7 @@ struct Name {
     stray_class_change: bool,
     /// The last broker incarnation in which a creation or deletion got no response. Until that
     /// broker ends, the request may be applied to whichever topic then has the name.
-    unanswered_in: Option<u64>,
+    no_response_in: Option<u64>,
     /// Retention was requested, so it may delete any record of any topic with this name.
     has_retention: bool,
 }
@@ -129,15 +129,15 @@ impl Topics {
     }
 
     /// Records that a creation or deletion of this name got no response in this broker incarnation.
-    pub(in crate::sim) fn left_unanswered(&mut self, name: &str, life: u64) {
+    pub(in crate::sim) fn got_no_response(&mut self, name: &str, incarnation: u64) {
         let known = self.names.entry(name.to_owned()).or_default();
-        known.unanswered_in = Some(life);
+        known.no_response_in = Some(incarnation);
     }
 
     /// Returns whether the name's topic may change without a new request.
-    pub(in crate::sim) fn may_change_by_itself(&self, name: &str, life: u64) -> bool {
+    pub(in crate::sim) fn may_change_by_itself(&self, name: &str, incarnation: u64) -> bool {
         let known = self.names.get(name);
-        known.is_some_and(|known| known.unanswered_in == Some(life))
+        known.is_some_and(|known| known.no_response_in == Some(incarnation))
     }
 
     /// Records that a topic exists: its creation was acknowledged, or it was listed after one was

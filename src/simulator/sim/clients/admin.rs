@@ -140,14 +140,14 @@ impl Administrator {
     fn may_touch(&self, name: &str) -> bool {
         let ledger = &self.cast.ledger;
         let topics = ledger.topics.borrow();
-        !topics.may_change_by_itself(name, ledger.life.get())
+        !topics.may_change_by_itself(name, ledger.incarnation.get())
     }
 
     /// Records that a creation or deletion has an unknown outcome, and may still be applied.
-    fn left_unanswered(&self, name: &str) {
+    fn got_no_response(&self, name: &str) {
         let ledger = &self.cast.ledger;
         let mut topics = ledger.topics.borrow_mut();
-        topics.left_unanswered(name, ledger.life.get());
+        topics.got_no_response(name, ledger.incarnation.get());
     }
 
     pub(super) async fn create(&self, plan: &TopicPlan) {
@@ -175,7 +175,7 @@ impl Administrator {
                     let _ = list(&self.cast, &self.admin).await;
                 }
                 Err(_) => {
-                    self.left_unanswered(&plan.name);
+                    self.got_no_response(&plan.name);
                     if !std::mem::replace(&mut is_unknown, true) {
                         ledger.reached(State::CreationUnknown);
                     }
@@ -221,7 +221,7 @@ impl Administrator {
                 ledger.topics.borrow_mut().deleted(name);
                 return ledger.reached(State::TopicDeleted);
             }
-            self.left_unanswered(name);
+            self.got_no_response(name);
             if !std::mem::replace(&mut is_unknown, true) {
                 ledger.reached(State::DeletionUnknown);
             }

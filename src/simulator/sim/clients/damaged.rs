@@ -15,10 +15,10 @@ use crate::sim::checker::Invariant;
 /// A read counts as failed after this time, because a client retries an offline partition for ever.
 const READ_TIME_MAX: Duration = Duration::from_secs(2);
 
-pub(super) fn is_damaged(cast: &Cast, topic_id: TopicId, partition: PartitionIndex) -> bool {
+pub(super) fn is_corrupt(cast: &Cast, topic_id: TopicId, partition: PartitionIndex) -> bool {
     let mut topics = cast.ledger.topics.borrow_mut();
     let checker = topics.partition_mut(topic_id, partition);
-    checker.is_ok_and(|checker| checker.is_damaged())
+    checker.is_ok_and(|checker| checker.is_corrupt())
 }
 
 pub(super) async fn inspect(
@@ -53,7 +53,7 @@ pub(super) async fn inspect(
             }
             Err(failed) => failed,
         };
-        let Some(next) = readable_behind(cast, topic_id, partition, position) else {
+        let Some(next) = readable_after(cast, topic_id, partition, position) else {
             let text = format!("offset {position} is intact but cannot be read: {failed}");
             let mut fault = Invariant::Kept.broken(text);
             fault = cast
@@ -92,7 +92,7 @@ async fn read(
     match cast.reactor.timeout(READ_TIME_MAX, reading).await {
         Some(Ok(fetched)) => Ok(fetched),
         Some(Err(error @ ClientError::Corrupt { .. })) => {
-            cast.ledger.got_damage(&error);
+            cast.ledger.got_corruption(&error);
             Err(error.to_string())
         }
         Some(Err(error)) => Err(error.to_string()),
@@ -100,7 +100,7 @@ async fn read(
     }
 }
 
-fn readable_behind(
+fn readable_after(
     cast: &Cast,
     topic_id: TopicId,
     partition: PartitionIndex,
@@ -108,16 +108,16 @@ fn readable_behind(
 ) -> Option<Offset> {
     let mut topics = cast.ledger.topics.borrow_mut();
     let checker = topics.partition_mut(topic_id, partition).ok()?;
-    checker.readable_behind(offset)
+    checker.readable_after(offset)
 }
 
 /// Checks that the corruption that caused a rejection was reported, with its file and position.
 fn refused(cast: &Cast, topic_id: TopicId, partition: PartitionIndex, why: &str) {
     cast.note(|| format!("{topic_id}-{partition} is corrupt: {why}"));
-    cast.ledger.note_reports();
+    cast.ledger.record_reports();
     let mut topics = cast.ledger.topics.borrow_mut();
     let checker = topics.partition_mut(topic_id, partition);
-    let is_reported = checker.is_ok_and(|checker| checker.is_damage_reported());
+    let is_reported = checker.is_ok_and(|checker| checker.is_corruption_reported());
     if !is_reported {
         let text = format!("a read was rejected, but no corruption was reported: {why}");
         let fault = Invariant::DamageReported.broken(text);

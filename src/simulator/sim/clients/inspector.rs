@@ -10,7 +10,7 @@ use ringlog_clients::client::{
 };
 
 use super::cast::Cast;
-use super::{admin, damaged, groups, lookups};
+use super::{admin, corrupted, groups, lookups};
 use crate::sim::checker::{Invariant, Lifecycle};
 
 /// How many times, and at what interval, to check whether acknowledged records are readable yet.
@@ -22,7 +22,7 @@ pub(in crate::sim) async fn inspect(cast: Cast) {
     let client = cast.connect(cast.options(5)).await;
     match inspect_all(&cast, &client).await {
         Ok(()) => {}
-        Err(error @ ClientError::Corrupt { .. }) => cast.ledger.got_damage(&error),
+        Err(error @ ClientError::Corrupt { .. }) => cast.ledger.got_corruption(&error),
         Err(error) => cast.ledger.violated(
             Invariant::Liveness
                 .broken(format!("an operation failed after faults stopped: {error}")),
@@ -47,7 +47,7 @@ async fn inspect_all(cast: &Cast, client: &Client) -> Result<(), ClientError> {
     };
     for (topic_id, name, partition_count) in alive {
         for partition in 0..partition_count as i32 {
-            if damaged::is_damaged(cast, topic_id, partition) {
+            if damaged::is_corrupt(cast, topic_id, partition) {
                 damaged::inspect(cast, client, topic_id, (&name, partition)).await;
                 continue;
             }

@@ -79,7 +79,7 @@ struct SentBatch {
     records: Vec<Record>,
     base_offset: Option<Offset>,
     /// The broker incarnation that first got the batch, or that last responded to it.
-    life: u64,
+    incarnation: u64,
 }
 
 /// A partition under one producer id.
@@ -105,7 +105,7 @@ enum Delivered {
 }
 
 /// The effect of a response on the batches after it.
-enum Answer {
+enum ResponseEffect {
     Settled,
     Failed,
     Left,
@@ -153,9 +153,9 @@ impl Lane {
     }
 
     /// Unwraps a response. If there is none, drops the connection.
-    fn answered<T>(&mut self, answer: Result<Result<T, Lost>, Violation>) -> Option<T> {
-        let answer = self.cast.ledger.check(answer);
-        if let Some(Ok(response)) = answer {
+    fn answered<T>(&mut self, reply: Result<Result<T, Lost>, Violation>) -> Option<T> {
+        let reply = self.cast.ledger.check(reply);
+        if let Some(Ok(response)) = reply {
             return Some(response);
         }
         if let Some(wire) = self.wire.take() {
@@ -178,9 +178,9 @@ impl Lane {
         let power_cut_count = cast.ledger.power_cut_count.get();
         let class_changes = cast.ledger.class_changes(state.topic_id);
         let wire = self.wire().await?;
-        let answer = wire.call(INIT_PRODUCER_ID_VERSION, &request).await;
-        cast.note(|| format!("producer id: {answer:?}"));
-        let response = self.answered(answer)?;
+        let reply = wire.call(INIT_PRODUCER_ID_VERSION, &request).await;
+        cast.note(|| format!("producer id: {reply:?}"));
+        let response = self.answered(reply)?;
         if response.error_code != 0 {
             return None;
         }
@@ -247,7 +247,7 @@ impl Lane {
             bytes: batch_of(&records, Some(producer), self.cast.reactor.wall_clock()),
             records,
             base_offset: None,
-            life: ledger.life.get(),
+            incarnation: ledger.incarnation.get(),
         });
         if target.sent.len() > BATCHES_REMEMBERED {
             target.sent.pop_front();
@@ -294,8 +294,8 @@ impl Lane {
         let mut missing = Vec::new();
         for (place, &index) in wanted.iter().enumerate() {
             let wire = self.wire.as_mut().expect("it was just written to");
-            let answer = wire.receive::<ProduceRequest>(PRODUCE_VERSION).await;
-            let Some(response) = self.answered(answer) else {
+            let reply = wire.receive::<ProduceRequest>(PRODUCE_VERSION).await;
+            let Some(response) = self.answered(reply) else {
                 missing.extend(&wanted[place..]);
                 return Some(missing);
             };
@@ -322,9 +322,9 @@ impl Lane {
             }
             let has_failed = !missing.is_empty();
             match self.settle(target, index, (code, part.base_offset), has_failed) {
-                Answer::Settled => {}
-                Answer::Failed => missing.push(index),
-                Answer::Left => return self.leave(),
+                ResponseEffect::Settled => {}
+                ResponseEffect::Failed => missing.push(index),
+                ResponseEffect::Left => return self.leave(),
             }
         }
         Some(missing)
@@ -346,7 +346,7 @@ impl Lane {
         index: usize,
         (code, base_offset): (KafkaErrorCode, Offset),
         has_failed: bool,
-    ) -> Answer {
+    ) -> ResponseEffect {
         let ledger = &self.cast.ledger;
         let records = &target.sent[index].records;
         let partition = target.partition;
@@ -355,40 +355,40 @@ impl Lane {
         match code {
             KafkaErrorCode::NONE => {
                 self.acknowledged(target, index, base_offset);
-                Answer::Settled
+                ResponseEffect::Settled
             }
             // It may be offline for ever.
-            KafkaErrorCode::KAFKA_STORAGE_ERROR if self.is_damaged(target) => Answer::Left,
+            KafkaErrorCode::KAFKA_STORAGE_ERROR if self.is_corrupt(target) => ResponseEffect::Left,
             KafkaErrorCode::KAFKA_STORAGE_ERROR
             | KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
             | KafkaErrorCode::LEADER_NOT_AVAILABLE
             | KafkaErrorCode::NOT_ENOUGH_REPLICAS
-            | KafkaErrorCode::REQUEST_TIMED_OUT => Answer::Failed,
-            KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if has_failed => Answer::Failed,
+            | KafkaErrorCode::REQUEST_TIMED_OUT => ResponseEffect::Failed,
+            KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if has_failed => ResponseEffect::Failed,
             KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if self.may_have_lost(target) => {
                 ledger.reached(State::SequenceLost);
-                Answer::Left
+                ResponseEffect::Left
             }
             // A setting rejected the batch, the response was lost, and later batches were accepted.
             // Like Kafka, the broker accepts any first sequence from a producer.
             KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
-                if ledger.may_refuse.get() && index == 0 && target.is_unheard() =>
+                if ledger.may_reject.get() && index == 0 && target.is_unheard() =>
             {
                 ledger.reached(State::RefusedBySettings);
-                Answer::Left
+                ResponseEffect::Left
             }
             // As in Kafka, a request that waits while its topic is deleted gets the error for an
             // unknown name.
             KafkaErrorCode::UNKNOWN_TOPIC_ID | KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
                 if !self.is_alive(target.topic_id) =>
             {
-                Answer::Left
+                ResponseEffect::Left
             }
             KafkaErrorCode::MESSAGE_TOO_LARGE | KafkaErrorCode::INVALID_TIMESTAMP
-                if ledger.may_refuse.get() =>
+                if ledger.may_reject.get() =>
             {
                 ledger.reached(State::RefusedBySettings);
-                Answer::Left
+                ResponseEffect::Left
             }
             other => {
                 let fault = format!(
@@ -398,7 +398,7 @@ impl Lane {
                 let fault = Invariant::NotRefused.broken(fault);
                 let topics = ledger.topics.borrow();
                 ledger.violated(topics.named(target.topic_id, target.partition, fault));
-                Answer::Left
+                ResponseEffect::Left
             }
         }
     }
@@ -407,7 +407,7 @@ impl Lane {
         let ledger = &self.cast.ledger;
         let (may_have_lost, seen) = (self.may_have_lost(target), target.seen());
         let batch = &mut target.sent[index];
-        let is_same_life = batch.life == ledger.life.get();
+        let is_same_life = batch.incarnation == ledger.incarnation.get();
         match batch.base_offset {
             Some(original) if original != base_offset && !may_have_lost => {
                 let topics = ledger.topics.borrow();
@@ -428,14 +428,14 @@ impl Lane {
             None => {}
         }
         batch.base_offset = Some(base_offset);
-        batch.life = ledger.life.get();
+        batch.incarnation = ledger.incarnation.get();
         let (topic_id, partition) = (target.topic_id, target.partition);
         ledger.acknowledged(topic_id, partition, base_offset, &batch.records, seen);
     }
 
     /// Returns whether a power cut or corruption may have removed this producer's batches.
     fn may_have_lost(&self, target: &Target) -> bool {
-        if self.is_damaged(target) {
+        if self.is_corrupt(target) {
             return true;
         }
         let ledger = &self.cast.ledger;
@@ -449,10 +449,10 @@ impl Lane {
         self.cast.ledger.class_changes(target.topic_id) != target.class_changes
     }
 
-    fn is_damaged(&self, target: &Target) -> bool {
+    fn is_corrupt(&self, target: &Target) -> bool {
         let mut topics = self.cast.ledger.topics.borrow_mut();
         let checker = topics.partition_mut(target.topic_id, target.partition);
-        checker.is_ok_and(|checker| checker.is_damaged())
+        checker.is_ok_and(|checker| checker.is_corrupt())
     }
 
     fn is_alive(&self, topic_id: TopicId) -> bool {
@@ -485,8 +485,8 @@ impl Lane {
         let Some(wire) = self.wire().await else {
             return;
         };
-        let answer = wire.call(version, &produce).await;
-        let Some(response) = self.answered(answer) else {
+        let reply = wire.call(version, &produce).await;
+        let Some(response) = self.answered(reply) else {
             return;
         };
         let parts = response
@@ -497,8 +497,8 @@ impl Lane {
         let Some(wire) = self.wire().await else {
             return;
         };
-        let answer = wire.call(FETCH_VERSION, &fetch_request(topic_id)).await;
-        let Some(response) = self.answered(answer) else {
+        let reply = wire.call(FETCH_VERSION, &fetch_request(topic_id)).await;
+        let Some(response) = self.answered(reply) else {
             return;
         };
         let parts = response
@@ -506,8 +506,8 @@ impl Lane {
             .iter()
             .flat_map(|topic| &topic.partitions);
         let fetched: Vec<_> = parts.map(|part| part.error_code).collect();
-        let refused = vec![KafkaErrorCode::UNKNOWN_TOPIC_ID.code()];
-        if produced != refused || fetched != refused {
+        let rejected = vec![KafkaErrorCode::UNKNOWN_TOPIC_ID.code()];
+        if produced != rejected || fetched != rejected {
             ledger.violated(Invariant::DeletedIds.broken(format!(
                 "deleted topic {topic_id} returned {produced:?} for Produce and {fetched:?} for \
                  Fetch"

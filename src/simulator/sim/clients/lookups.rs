@@ -89,9 +89,9 @@ pub(super) async fn by_epoch(
     let request = OffsetForLeaderEpochRequest::default()
         .with_replica_id((-1).into())
         .with_topics(vec![topic]);
-    let answer = wire.call(OFFSET_FOR_LEADER_EPOCH_VERSION, &request).await;
+    let reply = wire.call(OFFSET_FOR_LEADER_EPOCH_VERSION, &request).await;
     wire.close();
-    let Some(Ok(response)) = cast.ledger.check(answer) else {
+    let Some(Ok(response)) = cast.ledger.check(reply) else {
         return;
     };
     let parts = response.topics.iter().flat_map(|topic| &topic.partitions);

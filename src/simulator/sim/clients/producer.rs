@@ -172,7 +172,7 @@ impl Sending {
         };
         let survives = ledger.topics.borrow().survives(state.topic_id, seen);
         // An acknowledgement from before a loss cannot be distinguished from one after it.
-        let is_kept = survives == Survives::PowerCut && !ledger.may_be_damaged([state.topic_id]);
+        let is_kept = survives == Survives::PowerCut && !ledger.may_be_corrupt([state.topic_id]);
         let is_certain = is_kept || sent.loss_count == ledger.loss_count.get();
         // Offset -1 means that the broker has the record, but no longer remembers its offset.
         if is_certain && offset != -1 {

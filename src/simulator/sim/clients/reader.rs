@@ -151,14 +151,14 @@ impl<'a> Round<'a> {
                     let is_kept = topics.survives(state.topic_id, seen) == Survives::PowerCut;
                     let topic = topics.get(state.topic_id).expect("a name's topic is known");
                     let is_deleted = topic.partitions.iter().any(|p| p.may_be_deleted());
-                    let is_damaged = topic.partitions.iter().any(|p| p.is_damaged());
-                    has_cut && !is_kept || is_deleted || is_damaged
+                    let is_corrupt = topic.partitions.iter().any(|p| p.is_corrupt());
+                    has_cut && !is_kept || is_deleted || is_corrupt
                 })
             }
-            ClientError::Corrupt { .. } => return ledger.got_damage(error),
+            ClientError::Corrupt { .. } => return ledger.got_corruption(error),
             _ if error.broker_code() == Some(KafkaErrorCode::CORRUPT_MESSAGE) => {
                 let topic_ids = self.states.values().map(|state| state.topic_id);
-                ledger.may_be_damaged(topic_ids)
+                ledger.may_be_corrupt(topic_ids)
                     || ledger.is_disk_suspect.get()
                     || (ledger.store.as_ref()).is_some_and(Store::has_corrupted_reads)
             }

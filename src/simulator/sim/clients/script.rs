@@ -47,7 +47,7 @@ pub(in crate::sim) async fn send(cast: Cast, request: Request) {
         }
         Request::Fetch => match fetch(&cast, &client, &topic.name).await {
             Ok(()) => {}
-            Err(error @ ClientError::Corrupt { .. }) => cast.ledger.got_damage(&error),
+            Err(error @ ClientError::Corrupt { .. }) => cast.ledger.got_corruption(&error),
             Err(error) => (cast.ledger).violated(Invariant::NotRefused.broken(error.to_string())),
         },
         Request::Write(write) => lane::script::run(cast.clone(), write).await,

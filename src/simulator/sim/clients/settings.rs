@@ -35,7 +35,7 @@ pub(super) async fn change_topic(cast: &Cast, admin: &Admin, name: &str) {
     let (key, edit, touches) = draw_for_topic(ledger);
     match touches {
         Touches::Nothing => {}
-        Touches::Limits => ledger.may_refuse.set(true),
+        Touches::Limits => ledger.may_reject.set(true),
         Touches::Retention => ledger.topics.borrow_mut().retention_begins(name),
         Touches::Class { .. } => ledger.topics.borrow_mut().class_changed(name, false),
     }
@@ -106,7 +106,7 @@ pub(super) async fn change_brokers(cast: &Cast, admin: &Admin) {
         ),
     };
     if touches == Touches::Limits {
-        ledger.may_refuse.set(true);
+        ledger.may_reject.set(true);
     }
     let edit = set_or_delete(ledger, value);
     alter(cast, admin, &ConfigTarget::AllBrokers, (key, edit)).await;

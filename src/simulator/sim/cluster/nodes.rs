@@ -13,7 +13,7 @@ use ringlog_broker::server::{BrokerPlan, run_shard};
 use ringlog_broker::shard::{Broken, BrokenReplication, Shard, ShardError};
 use ringlog_runtime::io::StopSignal;
 use ringlog_runtime::io::sim::{MachineId, ProcessId, Simulation};
-use ringlog_storage::log::Landmarks;
+use ringlog_storage::log::CoveragePoints;
 
 use super::checker::DataLoss;
 use super::clients::Link;
@@ -157,7 +157,7 @@ impl Cluster {
             ..Broken::default()
         };
         let mut plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report))
-            .instrumented(broken, Landmarks::default())
+            .instrumented(broken, CoveragePoints::default())
             .with_source_fault(imitate_old_format)
             .with_random_moves(self.shard_moves.0.clone())
             .with_image_log(self.shared.images.clone());

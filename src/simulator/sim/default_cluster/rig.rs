@@ -352,7 +352,7 @@ async fn scrape(reactor: Reactor, address: SocketAddr) -> String {
 
 pub(super) async fn connect(reactor: &Reactor, address: SocketAddr) -> Wire {
     let mut wire = Wire::connect(reactor, address).await.unwrap();
-    wire.answer_time_max = 600 * SECOND;
+    wire.response_time_max = 600 * SECOND;
     wire.response_size_max = 64 << 20;
     wire
 }

@@ -8,7 +8,7 @@ use crate::sim::clients::script::{Request, send};
 /// A step that needs a broker starts one if none runs. After a violation, steps do nothing.
 pub(in crate::sim) struct Script {
     pub(in crate::sim) driver: Driver,
-    life: Option<Life>,
+    incarnation: Option<Incarnation>,
 }
 
 impl Script {
@@ -37,11 +37,14 @@ impl Script {
         let ledger = Ledger::new(scenario, sim.random("operations"), store);
         driver.transactions = plan.map(|it| World::new(it, ledger.clone(), sim.random("world")));
         driver.ledger = ledger;
-        Script { driver, life: None }
+        Script {
+            driver,
+            incarnation: None,
+        }
     }
 
-    pub(in crate::sim) fn break_promise(&mut self, promise: Option<BrokenPromise>) {
-        self.driver.broken.promise = promise;
+    pub(in crate::sim) fn break_guarantee(&mut self, promise: Option<BrokenGuarantee>) {
+        self.driver.broken.guarantee = promise;
     }
 
     pub(in crate::sim) fn transactions(&self) -> Rc<World> {
@@ -76,10 +79,12 @@ impl Script {
     /// Runs the broker until `is_done` holds.
     pub(in crate::sim) fn wait_until(&mut self, is_done: impl Fn(&Ledger) -> bool) {
         let driver = &mut self.driver;
-        let life = self.life.get_or_insert_with(|| driver.start());
-        driver.go_on(life, STEP_COUNT_MAX, WAIT_MAX, |_| is_done(&driver.ledger));
-        if !driver.sim.is_running(life.process) {
-            driver.ended_by_itself(life);
+        let incarnation = self.incarnation.get_or_insert_with(|| driver.start());
+        driver.go_on(incarnation, STEP_COUNT_MAX, WAIT_MAX, |_| {
+            is_done(&driver.ledger)
+        });
+        if !driver.sim.is_running(incarnation.process) {
+            driver.ended_by_itself(incarnation);
         }
         let has_ended = is_done(&driver.ledger) || driver.ledger.is_violated();
         assert!(has_ended, "a step of the script did not end");
@@ -87,7 +92,7 @@ impl Script {
 
     /// Waits for uploads and local retention.
     pub(in crate::sim) fn wait_for_tiering(&self) {
-        (self.driver).await_tiering(self.life.as_ref().expect("a broker runs"));
+        (self.driver).await_tiering(self.incarnation.as_ref().expect("a broker runs"));
     }
 
     pub(super) fn corrupt_last_batch(&self) {
@@ -95,8 +100,8 @@ impl Script {
     }
 
     pub(in crate::sim) fn end(&mut self, ending: Ending) {
-        if let Some(life) = self.life.take() {
-            self.driver.end(&life, ending);
+        if let Some(incarnation) = self.incarnation.take() {
+            self.driver.end(&incarnation, ending);
         }
     }
 
@@ -105,7 +110,7 @@ impl Script {
         self.end(Ending::Stop);
         self.driver.ledger.is_over.set(true);
         if !self.driver.ledger.is_violated() {
-            self.driver.last_life();
+            self.driver.last_incarnation();
         }
         self.driver.ledger.violation()
     }

@@ -28,14 +28,14 @@ fn a_broker_that_cannot_start_any_more_is_noticed_behind_a_stuck_disk() {
 #[test]
 fn operations_count_only_while_a_broker_serves() {
     let mut driver = Driver::new(&SeedOptions::new(0));
-    let life = driver.start();
-    let is_busy = |_: &Life| driver.ledger.steps() > 20;
-    driver.go_on(&life, STEP_COUNT_MAX, WAIT_MAX, is_busy);
+    let incarnation = driver.start();
+    let is_busy = |_: &Incarnation| driver.ledger.steps() > 20;
+    driver.go_on(&incarnation, STEP_COUNT_MAX, WAIT_MAX, is_busy);
     let hang = Duration::from_secs(10);
     driver.sim.hang_disk(BROKER, Path::new("/data"), hang);
     let steps = driver.ledger.steps();
     assert!(steps > 20);
-    driver.end(&life, Ending::Stop);
+    driver.end(&incarnation, Ending::Stop);
     assert!(
         driver.sim.now().0 > hang.as_nanos() as u64,
         "the stop has waited for the disk"

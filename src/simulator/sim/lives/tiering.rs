@@ -8,7 +8,7 @@ use std::time::Duration;
 use ringlog_base::types::{PartitionIndex, TopicId, TopicIdPartition};
 use ringlog_clients::client::{Admin, ClientError, ConfigTarget};
 
-use super::{BROKER, Driver, Life, STEP_COUNT_MAX, WAIT_MAX};
+use super::{BROKER, Driver, Incarnation, STEP_COUNT_MAX, WAIT_MAX};
 use crate::sim::checker::Invariant;
 use crate::sim::clients::Cast;
 use crate::sim::segments::Replica;
@@ -47,32 +47,33 @@ impl Driver {
     }
 
     /// Call after the clients have finished, which they did `during_outage` or not.
-    pub(super) fn heal_store(&self, life: &Life, during_outage: bool) {
+    pub(super) fn heal_store(&self, incarnation: &Incarnation, during_outage: bool) {
         if let Some(store) = self.store() {
             store.heal();
             if during_outage {
                 store.count(TieringEvent::LiveDuringOutage);
             }
             if store.has_corrupted_reads() {
-                self.go_on(life, STEP_COUNT_MAX, FAILURE_MEMORY_MAX, |_| false);
+                self.go_on(incarnation, STEP_COUNT_MAX, FAILURE_MEMORY_MAX, |_| false);
             }
         }
     }
 
     /// Requires uploads, local retention and the collection of orphans to catch up.
-    pub(super) fn await_tiering(&self, life: &Life) {
+    pub(super) fn await_tiering(&self, incarnation: &Incarnation) {
         let Some(store) = self.store().filter(|_| !self.ledger.is_violated()) else {
             return;
         };
         let deadline = self.sim.now() + WAIT_MAX;
-        let verdict = self.tiered_topics(life).and_then(|topics| {
+        let verdict = self.tiered_topics(incarnation).and_then(|topics| {
             loop {
                 let verdict = self.check_tiering(store, &topics);
-                let has_ended = self.ledger.is_violated() || !self.sim.is_running(life.process);
+                let has_ended =
+                    self.ledger.is_violated() || !self.sim.is_running(incarnation.process);
                 if verdict.is_ok() || has_ended || self.sim.now() >= deadline {
                     return verdict.map(|()| topics);
                 }
-                self.go_on(life, STEP_COUNT_MAX, CHECK_INTERVAL, |_| false);
+                self.go_on(incarnation, STEP_COUNT_MAX, CHECK_INTERVAL, |_| false);
             }
         });
         match verdict {
@@ -85,13 +86,13 @@ impl Driver {
         }
     }
 
-    fn tiered_topics(&self, life: &Life) -> Result<Vec<TieredTopic>, String> {
+    fn tiered_topics(&self, incarnation: &Incarnation) -> Result<Vec<TieredTopic>, String> {
         let result = Rc::new(RefCell::new(None));
         let process = self.sim.start(self.client_machine, 1, |reactor| {
             let (cast, result) = (Cast::new(reactor, self.ledger.clone()), result.clone());
             async move { drop(result.replace(Some(describe(&cast).await))) }
         });
-        self.go_on(life, STEP_COUNT_MAX, WAIT_MAX, |_| {
+        self.go_on(incarnation, STEP_COUNT_MAX, WAIT_MAX, |_| {
             !self.sim.is_running(process)
         });
         let described = result.take().ok_or("the topics cannot be described")?;
@@ -99,7 +100,7 @@ impl Driver {
     }
 
     fn check_tiering(&self, store: &Store, topics: &[TieredTopic]) -> Result<(), String> {
-        store.settle_disputes(|of| self.ledger.may_be_damaged([of.topic_id]));
+        store.settle_disputes(|of| self.ledger.may_be_corrupt([of.topic_id]));
         for topic in topics {
             for &partition in &topic.partitions {
                 let (topic_id, name) = (topic.topic_id, format!("{}-{partition}", topic.name));
@@ -124,7 +125,7 @@ impl Driver {
             }
         }
         // A partition that is offline collects no orphans.
-        if self.ledger.has_damage() {
+        if self.ledger.has_corruption() {
             return store.check_topics_removed();
         }
         store.check_collected()
@@ -149,7 +150,7 @@ async fn describe(cast: &Cast) -> Result<Vec<TieredTopic>, ClientError> {
             });
             topic.and_then(|topic| topic.local_retention)
         } else {
-            partitions.retain(|_| !ledger.may_be_damaged([view.topic_id]));
+            partitions.retain(|_| !ledger.may_be_corrupt([view.topic_id]));
             let plan = ledger.scenario.topics.iter().find(|it| it.name == name);
             plan.and_then(|plan| plan.local_retention)
         };

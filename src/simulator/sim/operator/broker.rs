@@ -11,7 +11,7 @@ use ringlog_broker::shard::{Broken, ShardError};
 use ringlog_runtime::io::StopSignal;
 use ringlog_runtime::io::sim::{MachineId, ProcessId, Random, Simulation};
 use ringlog_settings::config::BrokerConfig;
-use ringlog_storage::log::{BrokenJournal, Landmarks};
+use ringlog_storage::log::{BrokenJournal, CoveragePoints};
 
 use super::client::{PORT, Partition};
 use super::event::Event;
@@ -42,7 +42,7 @@ pub(super) struct Broker {
     stop: StopSignal,
     started: Arc<OnceLock<Result<(), String>>>,
     /// What it has logged.
-    pub(super) reports: Landmarks,
+    pub(super) reports: CoveragePoints,
 }
 
 impl World {
@@ -76,7 +76,7 @@ impl World {
         let (stop, started, reports) = (
             StopSignal::new(),
             Arc::new(OnceLock::new()),
-            Landmarks::counting(),
+            CoveragePoints::counting(),
         );
         let reported = Arc::clone(&started);
         let report = move |result: Result<_, ShardError>| {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_runtime::io::sim::{SimOptions, Simulation};
-use ringlog_storage::log::{BrokenJournal, DamageReport, Landmark};
+use ringlog_storage::log::{BrokenJournal, CorruptionReport, CoveragePoint};
 
 use super::broker::{Broker, MACHINE, World};
 use super::client::{Partition, RecordId, ids_in};
@@ -182,11 +182,11 @@ impl World {
             started => started?,
         };
         let reports = broker.reports.take_reports();
-        let mut without_directory = broker.reports.count(Landmark::PartitionOffline);
+        let mut without_directory = broker.reports.count(CoveragePoint::PartitionOffline);
         for partition in &self.partitions {
             let name = partition.name();
-            let is_about_it = |report: &DamageReport| {
-                let DamageReport::Offline { file, .. } = report else {
+            let is_about_it = |report: &CorruptionReport| {
+                let CorruptionReport::Offline { file, .. } = report else {
                     return false;
                 };
                 file.parent().is_some_and(|it| it.ends_with(&name))

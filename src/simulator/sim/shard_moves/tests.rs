@@ -234,7 +234,7 @@ async fn run_clients(reactor: Reactor, address: SocketAddr, node_count: i32) {
     let connect = async || {
         let mut wire = Wire::connect(&reactor, address).await.unwrap();
         if !reactor.is_simulated() {
-            wire.answer_time_max = Duration::from_secs(60);
+            wire.response_time_max = Duration::from_secs(60);
         }
         wire
     };

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::types::Offset;
-use ringlog_broker::shard::{Broken, BrokenPromise};
+use ringlog_broker::shard::{Broken, BrokenGuarantee};
 use ringlog_runtime::io::Reactor;
 
 use super::history::{History, Identity, TransactionNumber, Verdict};
@@ -193,11 +193,11 @@ fn a_late_write_without_verification_is_caught() {
 #[test]
 fn skipped_batches_are_caught() {
     assert_detects(
-        BrokenPromise::SkipsBatches,
+        BrokenGuarantee::SkipsBatches,
         "is not visible",
         |seed, broken| {
             let mut script = Script::with_transactions(seed, true);
-            script.break_promise(broken);
+            script.break_guarantee(broken);
             let world = script.transactions();
             script.run(async move |cast| {
                 let (mut session, number) = begin(&cast.reactor, &world).await;
@@ -250,7 +250,7 @@ fn search_finds_late_writes_without_verification() {
 #[ignore = "searches seeds"]
 fn search_finds_skipped_batches() {
     let broken = Broken {
-        promise: Some(BrokenPromise::SkipsBatches),
+        guarantee: Some(BrokenGuarantee::SkipsBatches),
         ..Broken::default()
     };
     assert_caught(broken, true, &[Invariant::Kept, Invariant::Sent]);

@@ -85,7 +85,7 @@ pub(in crate::log) async fn load(
     if let Some(entries) = known() {
         return Ok(Some(entries));
     }
-    let _turn = log.transactions.loading.acquire(1).await;
+    let _permit = log.transactions.loading.acquire(1).await;
     let _read = log.directory.cold_reads().begin();
     if let Some(entries) = known() {
         return Ok(Some(entries));
@@ -124,7 +124,7 @@ async fn rebuild(log: &Rc<LogInner>, segment: &Rc<Segment>) -> Result<Option<Ent
         if segments[first..].iter().any(|it| it.is_dropped()) {
             continue;
         }
-        let entries = rebuilt.inspect_err(|error| log.note_corruption(error))?;
+        let entries = rebuilt.inspect_err(|error| log.record_corruption(error))?;
         let index = AbortIndex::in_memory(segment.base_offset, entries, true);
         let entries = index.loaded();
         segment.aborted.replace(index);

@@ -17,11 +17,11 @@ use crate::log::{LogError, extension, segment_path};
 pub(in crate::log) const FILE_SIZE_MAX: usize = 1 << 30;
 
 /// A log's disk and its path.
-pub(in crate::log) type Place<'a> = (&'a Disk, &'a Path);
+pub(in crate::log) type LogLocation<'a> = (&'a Disk, &'a Path);
 
 /// Returns the contents of a segment's file, which are empty if there is none.
 pub(in crate::log) async fn read(
-    place: Place<'_>,
+    place: LogLocation<'_>,
     base_offset: Offset,
 ) -> Result<Vec<u8>, LogError> {
     let path = segment_path(place.1, base_offset, extension::TXN_INDEX);
@@ -34,7 +34,7 @@ pub(in crate::log) async fn read(
 /// Replaces a segment's file, or removes it if `bytes` is empty. Returns `false` if the disk is
 /// full; the entries can always be rebuilt.
 pub(in crate::log) async fn write(
-    (disk, log_path): Place<'_>,
+    (disk, log_path): LogLocation<'_>,
     base_offset: Offset,
     bytes: Vec<u8>,
 ) -> Result<bool, LogError> {
@@ -56,7 +56,7 @@ pub(in crate::log) async fn write(
 /// Reads the aborted transactions of the last of `segments` from its batches. `segments` has the
 /// base offsets and sizes of all segments up to it. Also returns the first one that it has read.
 pub(in crate::log) async fn rebuild(
-    place: Place<'_>,
+    place: LogLocation<'_>,
     segments: &[(Offset, u64)],
 ) -> (usize, Result<Vec<AbortedTransaction>, LogError>) {
     let (base_offset, _) = segments[segments.len() - 1];
@@ -83,7 +83,7 @@ pub(in crate::log) async fn rebuild(
 
 /// Returns the producers at the start of a segment, unless their snapshot is missing or corrupt.
 pub(in crate::log) async fn read_snapshot(
-    (disk, log_path): Place<'_>,
+    (disk, log_path): LogLocation<'_>,
     base_offset: Offset,
 ) -> Result<Option<ProducerState>, LogError> {
     let path = segment_path(log_path, base_offset, extension::SNAPSHOT);
@@ -95,7 +95,7 @@ pub(in crate::log) async fn read_snapshot(
 }
 
 async fn replay(
-    (disk, log_path): Place<'_>,
+    (disk, log_path): LogLocation<'_>,
     (base_offset, size): (Offset, u64),
     state: &mut LogState,
 ) -> Result<Vec<AbortedTransaction>, LogError> {

@@ -33,7 +33,7 @@ const ROUND_STEPS_MAX: usize = 64;
 const ROUND_STEP_TIME: Duration = Duration::from_millis(60);
 
 /// A log gets a checkpoint at once when it has written this many bytes since its last one.
-const BYTES_BEHIND_MAX: u64 = 64 << 20;
+const NEW_BYTES_MAX: u64 = 64 << 20;
 
 /// All logs of a directory and shard get one when they have written this many bytes since the last
 /// round. That bounds what recovery reads, however many logs there are.
@@ -111,7 +111,7 @@ impl Schedule {
         if before < ROUND_BYTES_MAX && before + bytes >= ROUND_BYTES_MAX {
             self.changed.notify_all();
         }
-        if written_bytes >= log.checkpoint.captured_bytes.get() + BYTES_BEHIND_MAX {
+        if written_bytes >= log.checkpoint.captured_bytes.get() + NEW_BYTES_MAX {
             self.want(log);
         }
     }
@@ -187,9 +187,9 @@ impl Round {
         let due = logs
             .iter()
             .zip(count.replace(count.get() + 1)..)
-            .filter(|(it, turn)| {
+            .filter(|(it, permit)| {
                 let log = &it.inner;
-                is_behind(log) && (turn % turn_count == 0 || !is_quiet(log) || is_overdue(log))
+                is_behind(log) && (permit % turn_count == 0 || !is_quiet(log) || is_overdue(log))
             });
         let waiting: VecDeque<_> = due.map(|(it, _)| Rc::downgrade(&it.inner)).collect();
         let is_covered =

@@ -8,7 +8,7 @@ use ringlog_base::metrics::Counter;
 use ringlog_base::types::{Monotonic, Offset, Timestamp};
 use ringlog_settings::config::{CleanerConfig, CompactionConfig};
 
-use super::resources::{BrokenCleaning, CleanerResources, Turn};
+use super::resources::{BrokenCleaning, CleanerResources, QueueTicket};
 use crate::log::LogError;
 use crate::log::log::LogInner;
 
@@ -103,14 +103,14 @@ impl<'a> Job<'a> {
     }
 
     /// Waits until the pass can have the largest key map, or the passes ahead of it hang.
-    pub(super) async fn wait_for_turn(&self) -> Result<Turn, LogError> {
-        let (reactor, turn) = (&self.log.reactor, self.request.resources.take_turn());
-        let (mut progress, mut seen_at) = (turn.progress(), reactor.now());
-        while !turn.is_due() {
+    pub(super) async fn wait_for_turn(&self) -> Result<QueueTicket, LogError> {
+        let (reactor, ticket) = (&self.log.reactor, self.request.resources.take_turn());
+        let (mut progress, mut seen_at) = (ticket.progress(), reactor.now());
+        while !ticket.is_due() {
             reactor.sleep(PAUSE_MAX).await;
             self.check()?;
-            if progress != turn.progress() {
-                progress = turn.progress();
+            if progress != ticket.progress() {
+                progress = ticket.progress();
                 seen_at = reactor.now();
             } else if reactor.now().since(seen_at) > STALL_MAX {
                 logging::warn!(log = %self.log.path.display(),
@@ -119,7 +119,7 @@ impl<'a> Job<'a> {
                 break;
             }
         }
-        Ok(turn)
+        Ok(ticket)
     }
 
     /// Runs CPU work. Light work runs on the shard, which then serves its requests; heavy work runs

@@ -166,8 +166,8 @@ impl<'a> Output<'a> {
             }
             self.next_offset = last_offset + 1;
         }
-        while let Some((piece, rest)) = bytes.split_at_checked(WRITE_SIZE - self.pending.len()) {
-            self.pending.extend_from_slice(piece);
+        while let Some((chunk, rest)) = bytes.split_at_checked(WRITE_SIZE - self.pending.len()) {
+            self.pending.extend_from_slice(chunk);
             self.write_pending().await?;
             bytes = rest;
         }

@@ -15,7 +15,7 @@ use super::key_map::KeyMap;
 use super::markers::Markers;
 use super::output::{self, Cleaned, Output};
 use super::plan::{self, Plan};
-use super::resources::{BrokenCleaning, Turn};
+use super::resources::{BrokenCleaning, QueueTicket};
 use super::transactions::Transactions;
 use super::{swap, unchanged};
 use crate::log::aborts::{aborted, aborted_files};
@@ -51,7 +51,7 @@ impl Log {
             Err(LogError::OffsetOutOfRange { .. }) => Err(LogError::Closed),
             Err(error) => {
                 log.directory.fail_if_flush(&error);
-                log.note_corruption(&error);
+                log.record_corruption(&error);
                 Err(error)
             }
             cleaned => cleaned,
@@ -72,15 +72,15 @@ async fn run(job: &Job<'_>) -> Result<Option<CleanReport>, LogError> {
     outcome
 }
 
-/// `turn` is present if the pass has queued for memory, and includes the wait time.
+/// `ticket` is present if the pass has queued for memory, and includes the wait time.
 fn new_filter(
     job: &Job<'_>,
     plan: &Plan,
-    turn: Option<(&Turn, Duration)>,
+    ticket: Option<(&QueueTicket, Duration)>,
 ) -> Result<Filter, LogError> {
     let (log, request) = (job.log, job.request);
-    let share = (request.resources).begin_pass(job.check()?.key_map_size, turn.map(|it| it.0));
-    let waited_ms = turn.map_or(0, |it| it.1.as_millis() as i64);
+    let share = (request.resources).begin_pass(job.check()?.key_map_size, ticket.map(|it| it.0));
+    let waited_ms = ticket.map_or(0, |it| it.1.as_millis() as i64);
     let secrets = [(); 2].map(|()| [log.reactor.random(), log.reactor.random()]);
     let state = log.state.borrow();
     let last_batches = state.producers.iter().filter_map(|it| it.batches().last());
@@ -140,7 +140,7 @@ impl<'a> Pass<'a> {
         let bytes = slice.bytes;
         let work = move || (step(&mut filter, &bytes), filter);
         let (outcome, filter) = self.job.compute(slice.is_heavy, work).await;
-        filter.map.share.note_progress();
+        filter.map.share.record_progress();
         self.filter = Some(filter);
         outcome.map_err(|(at, error)| input.corrupt(slice.position + at as u64, error))
     }
@@ -154,9 +154,9 @@ impl<'a> Pass<'a> {
             return Ok(());
         }
         self.free_map().await;
-        let turn = job.wait_for_turn().await?;
+        let ticket = job.wait_for_turn().await?;
         let waited = job.log.reactor.now().since(began);
-        self.filter = Some(Box::new(new_filter(job, plan, Some((&turn, waited)))?));
+        self.filter = Some(Box::new(new_filter(job, plan, Some((&ticket, waited)))?));
         self.map_keys(plan).await
     }
 

@@ -150,7 +150,7 @@ async fn is_overdue(
                 end_bound: job.request.stable_end,
             };
             let read = reader::read_cold(log, request).await?;
-            let header = BatchHeader::parse(&read.pieces.concat());
+            let header = BatchHeader::parse(&read.chunks.concat());
             header.map_or(-1, |header| header.max_timestamp)
         }
     };

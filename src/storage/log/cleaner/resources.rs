@@ -69,7 +69,7 @@ impl CleanerResources {
     }
 
     /// Registers a pass until the result is dropped. `total_size` is the broker's key map budget.
-    pub(super) fn begin_pass(&self, total_size: usize, turn: Option<&Turn>) -> PassShare {
+    pub(super) fn begin_pass(&self, total_size: usize, ticket: Option<&QueueTicket>) -> PassShare {
         self.usage.running_count.fetch_add(1, Relaxed);
         let own_size = total_size / OWN_DIVISOR / self.cleaner_count;
         PassShare {
@@ -78,18 +78,18 @@ impl CleanerResources {
             common_size: total_size - own_size * self.cleaner_count,
             used_size: 0,
             borrowed_size: 0,
-            has_turn: turn.is_some(),
+            has_ticket: ticket.is_some(),
             is_crowded: false,
         }
     }
 
     /// Queues for the whole common part.
-    pub(super) fn take_turn(&self) -> Turn {
+    pub(super) fn take_turn(&self) -> QueueTicket {
         let mut loans = self.usage.loans();
         let number = loans.next_number;
         loans.next_number += 1;
         loans.queue.insert(number);
-        Turn {
+        QueueTicket {
             usage: Arc::clone(&self.usage),
             number,
         }
@@ -97,12 +97,12 @@ impl CleanerResources {
 }
 
 /// A position in the queue, held until this is dropped.
-pub(super) struct Turn {
+pub(super) struct QueueTicket {
     usage: Arc<Usage>,
     number: u64,
 }
 
-impl Turn {
+impl QueueTicket {
     pub(super) fn is_due(&self) -> bool {
         let loans = self.usage.loans();
         loans.borrowed_size == 0 && loans.queue.first() == Some(&self.number)
@@ -114,7 +114,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for QueueTicket {
     fn drop(&mut self) {
         self.usage.loans().queue.remove(&self.number);
     }
@@ -127,7 +127,7 @@ pub(super) struct PassShare {
     common_size: usize,
     used_size: usize,
     borrowed_size: usize,
-    has_turn: bool,
+    has_ticket: bool,
     /// The pass was denied memory that it would have got if it ran alone.
     pub(super) is_crowded: bool,
 }
@@ -143,7 +143,7 @@ impl PassShare {
         let missing = (self.used_size + size).saturating_sub(self.own_size + self.borrowed_size);
         if missing > 0 {
             let mut loans = self.usage.loans();
-            let may_borrow = self.has_turn || loans.queue.is_empty();
+            let may_borrow = self.has_ticket || loans.queue.is_empty();
             if !may_borrow || loans.borrowed_size + missing > self.common_size {
                 self.is_crowded = self.used_size + size <= self.size_max();
                 return false;
@@ -156,7 +156,7 @@ impl PassShare {
     }
 
     /// Signals to queued passes that this pass is making progress.
-    pub(super) fn note_progress(&self) {
+    pub(super) fn record_progress(&self) {
         if self.borrowed_size > 0 {
             self.usage.progress.fetch_add(1, Relaxed);
         }

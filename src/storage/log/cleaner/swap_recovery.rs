@@ -137,7 +137,7 @@ pub(in crate::log) async fn load_manifests(
         let manifest = read_manifest(directory, &path, base_offset).await?;
         if let Err(error) = &manifest {
             let fault = format!("{error}; the segment counts as not cleaned");
-            directory.note_corruption(&LogError::corrupt(&path, 0, fault));
+            directory.record_corruption(&LogError::corrupt(&path, 0, fault));
         }
         manifests.insert(base_offset, manifest.ok());
     }

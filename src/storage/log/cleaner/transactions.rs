@@ -47,7 +47,7 @@ impl Transactions {
             if read.size == 0 {
                 break;
             }
-            let bytes = read.pieces.concat();
+            let bytes = read.chunks.concat();
             for batch in BatchIter::new(&bytes, CrcCheck::Skip) {
                 let id = batch.producer_id;
                 if batch.is_control() {

@@ -30,7 +30,7 @@ copied_cells! {
         has_corruption: bool,
         caches_tail: bool,
         is_copied: bool,
-        lowest_cut: Option<Offset>,
+        lowest_truncation: Option<Offset>,
         producer_reset: Option<ProducerReset>,
         catch_up_bytes: u64,
     } and {

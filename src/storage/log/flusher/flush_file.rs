@@ -7,7 +7,7 @@ use ringlog_runtime::io::{DeviceFlush, Disk, DiskFacts, FileSystem, WRITE_UNIT};
 
 use super::measure::measure_once;
 use crate::log::directory_io::DirectoryIo;
-use crate::log::failed_flush::note_failed_flush;
+use crate::log::failed_flush::record_failed_flush;
 use crate::log::{LogError, SharedDisk, StatedLimits};
 
 /// The prefix of the file whose fdatasync flushes the device (rule 5). The shard's number follows,
@@ -44,7 +44,7 @@ pub(super) async fn examine_disk(
     if let Err(error @ LogError::Flush { .. }) = &made {
         // The directory is not open yet, so no task has to be woken.
         directory.fault().report(error);
-        note_failed_flush(disk, directory.path(), facts).await;
+        record_failed_flush(disk, directory.path(), facts).await;
     }
     made
 }

@@ -148,7 +148,7 @@ impl Journaling {
             return Ok(());
         }
         let is_uncertain =
-            log.has_history && (log.report.lost_checkpoint || log.report.has_spoilt_slot);
+            log.has_history && (log.report.lost_checkpoint || log.report.has_corrupt_slot);
         let missing = {
             let mut shared = self.journals.locked();
             if is_uncertain {

@@ -202,10 +202,10 @@ impl Journaling {
         let Some(options) = deferred.filter(|_| !self.directory.is_stopped()) else {
             return;
         };
-        let (journaling, turn) = (Rc::clone(self), self.starting.try_acquire(1));
+        let (journaling, permit) = (Rc::clone(self), self.starting.try_acquire(1));
         let starting = async move {
             journaling.start(options).await;
-            drop(turn);
+            drop(permit);
         };
         self.directory.reactor().spawn(starting).detach();
     }
@@ -238,7 +238,7 @@ impl Journaling {
     ) -> Result<(), LogError> {
         let changing = &self.changing;
         self.poll(async || {
-            let _turn = changing.acquire(1).await;
+            let _permit = changing.acquire(1).await;
             self.directory.check_runs()?;
             let is_remover = self.is_first_shard();
             Ok(!self.journals.has_old_files(self.directory.path())
@@ -252,7 +252,7 @@ impl Journaling {
             self.poll(async || self.directory.check_runs().map(|()| !self.space.is_low()))
                 .await?;
         }
-        let _turn = changing.acquire(1).await;
+        let _permit = changing.acquire(1).await;
         self.directory.check_runs()?;
         let home = self.folder.home().await?;
         let share = self.ring_size_limit(&home);

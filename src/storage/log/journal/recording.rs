@@ -8,7 +8,7 @@ use ringlog_formats::log_state::journal::Ring;
 use super::backlog::BrokenJournal;
 use super::rings::Journal;
 use crate::log::LogError;
-use crate::log::landmark::WritePath;
+use crate::log::coverage_point::WritePath;
 use crate::log::log::LogInner;
 use crate::log::schedule::{Run, Safety};
 
@@ -31,7 +31,7 @@ impl Journal {
         if ring == Ring::Cached {
             log.schedule(|it| it.journaled(run, Safety::Kill));
         }
-        (self.directory.landmarks())
+        (self.directory.coverage())
             .count_path(|| WritePath::in_ring(ring, run.to.bytes - run.from));
         let needs_flush =
             log.flushes_before_ack() && !self.journals.breaks(BrokenJournal::ReleasesUnflushed);

@@ -61,11 +61,11 @@ pub(in crate::log) fn replay(
     log.schedule(|it| it.journaled(Run { from: 0, to }, Safety::PowerLoss));
     log.checkpoint.link.is_replaying.set(true);
     // A truncation must wait until the batches cannot be replayed again.
-    let turn = log.replication.rewinding.try_acquire(1);
-    let turn = turn.expect("the log is still being opened");
+    let permit = log.replication.rewinding.try_acquire(1);
+    let permit = permit.expect("the log is still being opened");
     let (log, reactor) = (Rc::clone(log), log.reactor.clone());
     let storing = async move {
-        let _turn = turn;
+        let _permit = permit;
         if let Err(error) = store(&log, claim, to.bytes).await {
             log.directory.fail(&error);
         }

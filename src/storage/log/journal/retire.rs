@@ -214,7 +214,7 @@ impl OldJournals {
             "keeping records from a journal in this file, because their partition's directory is \
              absent, was replaced, or lacks the records before them. Put the original directory \
              back to replay them, or delete the file; `ringlog log dump` reads it");
-        self.directory.landmarks().report_kept(path);
+        self.directory.coverage().report_kept(path);
     }
 
     /// Gives up the batches of partitions that were deleted, or reassigned to other brokers.

@@ -5,13 +5,13 @@ use std::cell::RefCell;
 use ringlog_base::types::Offset;
 
 use crate::log::open::Opening;
-use crate::log::recovery::cut::{cut_file, zero_behind};
+use crate::log::recovery::cut::{truncate_file, zero_after};
 use crate::log::recovery::written_mark;
 use crate::log::replay::batches::{ScanStop, SegmentScan};
 use crate::log::segment::align_up;
 use crate::log::{
-    BrokenRule, DamageReport, Findings, Judgement, Landmark, LogError, RestBounds, RestSearch,
-    Unflushed, extension, segment_path,
+    BrokenRule, CorruptionReport, CoveragePoint, Findings, Judgement, LogError, RestBounds,
+    RestSearch, Unflushed, extension, segment_path,
 };
 
 /// Where the valid batches of a scanned segment end.
@@ -86,7 +86,7 @@ impl Opening<'_> {
         }
         if end.ends_log() {
             // Before the torn batch is erased, or the next recovery could take them for corruption.
-            self.drop_behind(end.later, end.end_offset).await?;
+            self.drop_after_end(end.later, end.end_offset).await?;
         }
         self.erase(end, found.remainder.nonzero_end).await
     }
@@ -154,9 +154,9 @@ impl Opening<'_> {
             .run(async |at, size| scan.read(at, size).await, drop)
             .await?;
         if found.is_recycled {
-            self.directory.reached(Landmark::RecoveryOverRecycled);
+            self.directory.reached(CoveragePoint::RecoveryOverRecycled);
             if found.remainder.batch_count > 0 {
-                self.directory.reached(Landmark::TornTailAmongOld);
+                self.directory.reached(CoveragePoint::TornTailAmongOld);
             }
         }
         Ok(found)
@@ -179,8 +179,8 @@ impl Opening<'_> {
         }
         let log = self.path.clone();
         self.directory
-            .landmarks()
-            .report(|| DamageReport::Cut { log, end });
+            .coverage()
+            .report(|| CorruptionReport::Cut { log, end });
     }
 
     /// Zeroes the file from its last valid batch to `nonzero_end`, truncates it there and syncs it,
@@ -200,7 +200,7 @@ impl Opening<'_> {
         let (disk, file) = (self.directory.disk(), (scan.file, scan.path));
         if position == end.from && position == scan.size {
             if zeros_end > position {
-                return zero_behind(disk, file, position, zeros_end).await;
+                return zero_after(disk, file, position, zeros_end).await;
             }
             // A killed process may have truncated the file without syncing it.
             let synced = scan.file.sync_all().await;
@@ -210,6 +210,6 @@ impl Opening<'_> {
         if self.directory.breaks(BrokenRule::CutsNothing) {
             return Ok(());
         }
-        cut_file(disk, file, position, zeros_end).await
+        truncate_file(disk, file, position, zeros_end).await
     }
 }

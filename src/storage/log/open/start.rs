@@ -64,7 +64,7 @@ impl Opening<'_> {
             );
             return Err(LogError::corrupt(&path, 0, fault));
         }
-        self.report.has_spoilt_slot = found.has_spoilt_slot;
+        self.report.has_corrupt_slot = found.has_corrupt_slot;
         self.claim.link = found.link;
         Ok(Some((file, found.newest)))
     }
@@ -77,7 +77,7 @@ impl Opening<'_> {
         let is_dropped = first.is_some_and(|&first| first > base_offset);
         // A truncation leaves a checkpoint at the start of a segment, which is still valid.
         let is_at_start = checkpoint.segment_position == 0 && self.files.contains_key(&base_offset);
-        (self.report.has_spoilt_slot && is_dropped)
+        (self.report.has_corrupt_slot && is_dropped)
             || (base_offset < self.cleaned_end() && !is_at_start)
     }
 

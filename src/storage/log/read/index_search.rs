@@ -158,7 +158,7 @@ async fn search<E: Entry>(
                 }
             }
             let path = segment_path(&log.path, segment.base_offset, E::EXTENSION);
-            log.note_corruption(&LogError::corrupt(&path, 0, fault));
+            log.record_corruption(&LogError::corrupt(&path, 0, fault));
         }
         if number.is_none() {
             facts.counts[E::KIND] = Some(read.range.end as u32);
@@ -233,7 +233,7 @@ pub(super) async fn repair<E: Entry>(log: &LogInner, segment: &Rc<Segment>, faul
     }
     if !may_rebuild(segment) {
         let path = segment_path(&log.path, segment.base_offset, E::EXTENSION);
-        log.note_corruption(&LogError::corrupt(&path, 0, fault));
+        log.record_corruption(&LogError::corrupt(&path, 0, fault));
     } else if let Err(error) = rebuild::<E>(log, segment, fault).await
         && !segment.is_dropped()
     {
@@ -250,7 +250,7 @@ async fn rebuild<E: Entry>(
 ) -> Result<Option<SegmentIndex>, LogError> {
     match Box::pin(sealed_index::make_anew(log, segment, E::EXTENSION, fault)).await {
         Err(error @ LogError::Corrupt { .. }) => {
-            log.note_corruption(&error);
+            log.record_corruption(&error);
             segment.index_facts.update(|facts| FileFacts {
                 is_beyond_repair: true,
                 ..facts

@@ -23,8 +23,8 @@ use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::state::read_ahead::{Chunks, ReadAhead};
 use crate::log::{
-    COLD_READ_SIZE, DirectMode, Landmark, Log, LogError, ReadBatches, ReadOutcome, ReadRequest,
-    ReadSource, extension, segment_path,
+    COLD_READ_SIZE, CoveragePoint, DirectMode, Log, LogError, ReadBatches, ReadOutcome,
+    ReadRequest, ReadSource, extension, segment_path,
 };
 
 /// The smallest read while searching for a batch. The returned batches keep the whole buffer alive.
@@ -77,38 +77,41 @@ fn out_of_range(log: &LogInner, request: &ReadRequest) -> LogError {
 }
 
 /// One read's permit from the byte budget that concurrent reads share.
-pub struct Turn<'a> {
-    turns: Option<&'a Semaphore>,
+pub struct ReadPermit<'a> {
+    permits: Option<&'a Semaphore>,
     pub(in crate::log) permit: Option<Permit>,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> ReadPermit<'a> {
     /// Returns a permit for a read that no budget limits.
-    pub(in crate::log) fn unbounded() -> Turn<'a> {
-        Turn {
-            turns: None,
+    pub(in crate::log) fn unbounded() -> ReadPermit<'a> {
+        ReadPermit {
+            permits: None,
             permit: None,
         }
     }
 
-    /// See [`Log::cold_turn`](crate::log::Log::cold_turn).
-    pub(in crate::log) async fn begin(turns: &'a Semaphore, request: &ReadRequest) -> Turn<'a> {
-        let mut turn = Turn {
-            turns: Some(turns),
+    /// See [`Log::cold_permit`](crate::log::Log::cold_turn).
+    pub(in crate::log) async fn begin(
+        permits: &'a Semaphore,
+        request: &ReadRequest,
+    ) -> ReadPermit<'a> {
+        let mut permit = ReadPermit {
+            permits: Some(permits),
             permit: None,
         };
-        turn.grow_to(read_size::usual(request.size_max)).await;
-        turn
+        permit.grow_to(read_size::usual(request.size_max)).await;
+        permit
     }
 
     /// Waits until `size` bytes may be read, holding no permit meanwhile.
     async fn grow_to(&mut self, size: usize) {
-        let Some(turns) = self.turns else { return };
-        let wanted = size.min(turns.capacity());
+        let Some(permits) = self.permits else { return };
+        let wanted = size.min(permits.capacity());
         if self.permit.as_ref().is_none_or(|it| it.amount() < wanted) {
             // Release first, or two growing reads could deadlock.
             self.permit = None;
-            self.permit = Some(turns.acquire(wanted).await);
+            self.permit = Some(permits.acquire(wanted).await);
         }
     }
 }
@@ -118,21 +121,21 @@ pub(in crate::log) async fn read_cold(
     log: &Rc<LogInner>,
     request: ReadRequest,
 ) -> Result<ReadBatches, LogError> {
-    let mut turn = Turn::unbounded();
-    let read = read_direct(log, request, DirectMode::Once, &mut turn);
+    let mut permit = ReadPermit::unbounded();
+    let read = read_direct(log, request, DirectMode::Once, &mut permit);
     Ok(read.await?.0)
 }
 
 impl Log {
-    /// The general form of [`Log::read_cold_in_turn`], with the same invariant. Also returns the
-    /// generation in which [`DirectMode::AsOf`] finds the same batches.
+    /// The general form of [`Log::read_cold_with_permit`], with the same invariant. Also returns
+    /// the generation in which [`DirectMode::AsOf`] finds the same batches.
     pub async fn read_direct(
         &self,
         request: ReadRequest,
         mode: DirectMode,
-        turn: &mut Turn<'_>,
+        permit: &mut ReadPermit<'_>,
     ) -> Result<(ReadBatches, u64), LogError> {
-        read_direct(&self.inner, request, mode, turn).await
+        read_direct(&self.inner, request, mode, permit).await
     }
 
     /// Reads what is in memory, without waiting.
@@ -158,21 +161,21 @@ impl Log {
 
     /// Waits until the directory's budget for client reads has the bytes that the request reads at
     /// once. Dropping the future cancels the wait.
-    pub async fn cold_turn(&self, request: &ReadRequest) -> Turn<'_> {
-        Turn::begin(self.inner.directory.cold_reads().turns(), request).await
+    pub async fn cold_permit(&self, request: &ReadRequest) -> ReadPermit<'_> {
+        ReadPermit::begin(self.inner.directory.cold_reads().permits(), request).await
     }
 
-    /// Like [`Log::read_cold`], with the bytes that `turn` has reserved. It waits for more if the
+    /// Like [`Log::read_cold`], with the bytes that `permit` has reserved. It waits for more if the
     /// first batch is larger. They stay reserved until the permit is dropped.
     ///
     /// **Invariant:** the future is never dropped early, as the disk may still write to its memory.
-    pub async fn read_cold_in_turn(
+    pub async fn read_cold_with_permit(
         &self,
         request: ReadRequest,
-        mut turn: Turn<'_>,
+        mut permit: ReadPermit<'_>,
     ) -> Result<(ReadBatches, Option<Permit>), LogError> {
-        let read = self.read_direct(request, DirectMode::Once, &mut turn);
-        Ok((read.await?.0, turn.permit))
+        let read = self.read_direct(request, DirectMode::Once, &mut permit);
+        Ok((read.await?.0, permit.permit))
     }
 }
 
@@ -180,9 +183,9 @@ async fn read_direct(
     log: &Rc<LogInner>,
     request: ReadRequest,
     mode: DirectMode,
-    turn: &mut Turn<'_>,
+    turn: &mut ReadPermit<'_>,
 ) -> Result<(ReadBatches, u64), LogError> {
-    log.directory.reached(Landmark::ColdRead);
+    log.directory.reached(CoveragePoint::ColdRead);
     let _read = log.directory.cold_reads().begin();
     let mut search_from = request.offset;
     loop {
@@ -226,7 +229,7 @@ async fn read_direct(
             // The removal of its files has begun.
             Err(_) if current.is_none() => return Err(out_of_range(log, &request)),
             Err(error) => {
-                log.note_corruption(&error);
+                log.record_corruption(&error);
                 return Err(error);
             }
         }
@@ -255,7 +258,7 @@ pub(super) struct Source<'a> {
 }
 
 /// A read's position in its segment.
-struct Place {
+struct ReadPosition {
     position: u64,
     read_size: u64,
     /// The reader continues where an earlier read ended.
@@ -270,7 +273,7 @@ pub(in crate::log) async fn read_segment(
     segment: &Rc<Segment>,
     request: &ReadRequest,
     mode: DirectMode,
-    turn: &mut Turn<'_>,
+    permit: &mut ReadPermit<'_>,
 ) -> Result<Option<ReadBatches>, LogError> {
     let source = Source {
         log,
@@ -284,16 +287,16 @@ pub(in crate::log) async fn read_segment(
     };
     if let Some(ahead) = ReadAhead::take(&source) {
         read_size::prepare(log, segment, ahead.position, source.ahead_size).await;
-        let place = Place {
+        let place = ReadPosition {
             position: ahead.position,
             read_size: read_size::at_batch(log, segment, ahead.position, request.size_max),
             is_sequential: true,
             continuity: Continuity::at(log, segment, ahead.next_offset),
             ahead: ahead.chunks,
         };
-        return read_from(&source, turn, place).await;
+        return read_from(&source, permit, place).await;
     }
-    let place_at = |start: IndexStart| Place {
+    let place_at = |start: IndexStart| ReadPosition {
         position: start.position,
         read_size: read_size::at_entry(log, segment, start, request),
         is_sequential: false,
@@ -304,7 +307,7 @@ pub(in crate::log) async fn read_segment(
     let index_id = segment.index_facts.get().id;
     let (mut start, mut misled_count) = (first, 0);
     let found = loop {
-        let found = read_from(&source, turn, place_at(start)).await;
+        let found = read_from(&source, permit, place_at(start)).await;
         // If no valid batch is where an entry leads, an earlier entry may still be right.
         let is_misled = matches!(found, Err(LogError::Corrupt { position, .. })
             if position <= start.position && start.last_offset.is_some());
@@ -330,8 +333,8 @@ pub(in crate::log) async fn read_segment(
 /// Returns the batches that one read of the disk has for the request.
 async fn read_from(
     source: &Source<'_>,
-    turn: &mut Turn<'_>,
-    mut place: Place,
+    turn: &mut ReadPermit<'_>,
+    mut place: ReadPosition,
 ) -> Result<Option<ReadBatches>, LogError> {
     let (log, segment, request) = (source.log, source.segment, source.request);
     let file = &source.file;
@@ -368,7 +371,7 @@ async fn read_from(
                 (place.ahead).remember(source, place.position, next_offset, unused);
                 return Ok(Some(ReadBatches {
                     size: bytes.len(),
-                    pieces: vec![chunk.slice(bytes)],
+                    chunks: vec![chunk.slice(bytes)],
                     source: ReadSource::Disk,
                     ..ReadBatches::empty(next_offset)
                 }));
@@ -410,15 +413,15 @@ pub(in crate::log) async fn is_too_long(
     if size <= READ_SIZE {
         return Ok(false);
     }
-    let mut behind = index_search::start_after(log, segment, position).await?;
+    let mut after = index_search::start_after(log, segment, position).await?;
     for _ in 0..=MISLEADING_ENTRIES_MAX {
-        let Some(next) = behind.filter(|next| next.position < position + size) else {
+        let Some(next) = after.filter(|next| next.position < position + size) else {
             break;
         };
         if header_at(file, next).await.is_some() {
             return Ok(true);
         }
-        behind = index_search::start_after(log, segment, next.position).await?;
+        after = index_search::start_after(log, segment, next.position).await?;
     }
     Ok(position + size > segment.written_position.get())
 }
@@ -454,16 +457,16 @@ fn select(
     let mut found: Option<(usize, Offset)> = None;
     while let Some(rest) = chunk.get(at..).filter(|rest| rest.len() >= HEADER_SIZE) {
         // Advance a copy, because an incomplete batch is checked again later.
-        let mut behind = *continuity;
+        let mut after = *continuity;
         let header = BatchHeader::parse(rest).map_err(|error| error.to_string());
-        let header = match header.and_then(|it| behind.follow(&it).map(|()| it)) {
+        let header = match header.and_then(|it| after.follow(&it).map(|()| it)) {
             Ok(header) => header,
             Err(_) if found.is_some() => break,
             Err(fault) => return Err((at, fault)),
         };
         let size = header.size_in_bytes();
         if header.last_offset() < request.offset {
-            *continuity = behind;
+            *continuity = after;
             at += size;
             continue;
         }
@@ -478,7 +481,7 @@ fn select(
             let next_offset = gap_end.unwrap_or(request.offset);
             return Ok(Selection::BeyondBound { next_offset });
         }
-        let needed = size + behind.lookahead_size();
+        let needed = size + after.lookahead_size();
         let Some(bytes) = rest.get(..needed) else {
             if is_first {
                 return Ok(Selection::More { at, needed });
@@ -490,7 +493,7 @@ fn select(
             Err(_) if !is_first => break,
             Err(fault) => return Err((at, fault)),
         }
-        *continuity = behind;
+        *continuity = after;
         at += size;
         found = Some((start, header.last_offset() + 1));
     }

@@ -9,7 +9,7 @@ use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::LogState;
 
-use super::reader::{self, Turn};
+use super::reader::{self, ReadPermit};
 use crate::log::index::entries::{IndexedTime, SegmentIndex};
 use crate::log::index::files::IndexFiles;
 use crate::log::log::LogInner;
@@ -70,9 +70,9 @@ async fn header_of(
         size_max: 1,
         end_bound: segment.end_offset.get(),
     };
-    let (_lease, mut turn) = (segment.lease(), Turn::unbounded());
-    let read = reader::read_segment(log, segment, &request, DirectMode::Once, &mut turn).await?;
-    Ok(read.and_then(|batches| BatchHeader::parse(batches.pieces.first()?).ok()))
+    let (_lease, mut permit) = (segment.lease(), ReadPermit::unbounded());
+    let read = reader::read_segment(log, segment, &request, DirectMode::Once, &mut permit).await?;
+    Ok(read.and_then(|batches| BatchHeader::parse(batches.chunks.first()?).ok()))
 }
 
 /// Rebuilds and writes both indexes, because the file with `extension` is corrupt. Fails with
@@ -85,7 +85,7 @@ pub(in crate::log) async fn make_anew(
 ) -> Result<SegmentIndex, LogError> {
     let path = segment_path(&log.path, segment.base_offset, extension);
     let fault = format!("{fault}; rebuilding both indexes from the segment");
-    log.note_corruption(&LogError::corrupt(&path, 0, fault));
+    log.record_corruption(&LogError::corrupt(&path, 0, fault));
     let index = scan(log, segment).await?;
     let files = IndexFiles::of(&index);
     let _names = log.names.acquire(1).await;

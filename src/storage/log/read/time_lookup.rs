@@ -306,7 +306,7 @@ async fn scan(
         if read.size == 0 {
             return Ok(());
         }
-        let bytes = read.pieces.concat();
+        let bytes = read.chunks.concat();
         for batch in BatchIter::new(&bytes, CrcCheck::Skip) {
             match visit(&mut decompressor, &batch, log_start_offset).await {
                 Ok(ControlFlow::Continue(())) => {}

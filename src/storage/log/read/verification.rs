@@ -171,7 +171,7 @@ async fn step(log: &Rc<LogInner>, cursor: &mut VerifyCursor, pace: VerifyPace) -
     let stop = match reading.advance(cursor).await {
         Err(LogError::Io { .. }) if !is_settled(&segment) => Ok(VerifyStop::EndOfSegment),
         Err(error @ LogError::Corrupt { .. }) => {
-            log.note_corruption(&error);
+            log.record_corruption(&error);
             Ok(VerifyStop::EndOfSegment)
         }
         stop => stop,
@@ -231,10 +231,10 @@ impl Reading<'_> {
         if let Err(fault) = walk.end(segment)
             && walk.position == end
         {
-            log.note_corruption(&self.corrupt(end, fault));
-            walk.has_damage = true;
+            log.record_corruption(&self.corrupt(end, fault));
+            walk.has_corruption = true;
         }
-        if !walk.has_damage {
+        if !walk.has_corruption {
             index_search::verify(log, segment).await?;
             time_lookup::check_times(log, segment, walk.max_timestamp).await?;
             // A walk that has resumed inside the segment has not seen the earlier timestamps.
@@ -281,7 +281,7 @@ impl Reading<'_> {
             let step = walk.through(&buffer);
             count(log, walk, before);
             buffer.drain(..(walk.position - before) as usize);
-            let damage = match step {
+            let corruption = match step {
                 Step::Read { .. } if chunk.len() < size as usize => {
                     return Err(self.corrupt(walk.position, "the file is shorter than expected"));
                 }
@@ -293,8 +293,8 @@ impl Reading<'_> {
                 }
                 Step::Damage { next, fault } => Some((next, fault)),
             };
-            if let Some(damage) = damage {
-                walk.damaged(log, segment, end, damage).await?;
+            if let Some(corruption) = corruption {
+                walk.damaged(log, segment, end, corruption).await?;
                 buffer.clear();
                 needed = 0;
             }
@@ -317,12 +317,12 @@ struct Walk {
     continuity: Continuity,
     sound_count: u64,
     /// The last batch was corrupt and was skipped by its length, which may itself be corrupt.
-    is_behind_damage: bool,
+    follows_corruption: bool,
     /// The largest timestamp of the valid batches.
     max_timestamp: Timestamp,
     /// `None` if the walk did not begin at the segment's start.
     digest: Option<BatchDigest>,
-    has_damage: bool,
+    has_corruption: bool,
 }
 
 /// Why a walk through a chunk stopped.
@@ -381,17 +381,17 @@ impl Walk {
             next_offset: segment.base_offset,
             continuity: Continuity::at_index(log, segment, start),
             sound_count: 0,
-            is_behind_damage: false,
+            follows_corruption: false,
             max_timestamp: NO_TIMESTAMP,
             digest: (start.position == 0).then(BatchDigest::default),
-            has_damage: false,
+            has_corruption: false,
         })
     }
 
     /// Checks that no batch of the segment is missing.
     fn end(&self, segment: &Segment) -> Result<(), String> {
         self.continuity.end()?;
-        let manifest = segment.manifest.get().filter(|_| !self.has_damage);
+        let manifest = segment.manifest.get().filter(|_| !self.has_corruption);
         let both = manifest.zip(self.digest);
         both.map_or(Ok(()), |(manifest, digest)| manifest.check(&digest))
     }
@@ -407,12 +407,12 @@ impl Walk {
                     needed: needed as u64,
                 };
             }
-            let mut behind = self.continuity;
+            let mut after = self.continuity;
             let header = match BatchHeader::parse(rest) {
                 Ok(header) => header,
                 Err(error) => return Step::damage(None, error.to_string()),
             };
-            if let Err(fault) = behind.follow(&header) {
+            if let Err(fault) = after.follow(&header) {
                 return Step::damage(None, fault);
             }
             let size = header.size_in_bytes();
@@ -421,8 +421,8 @@ impl Walk {
                     needed: size as u64,
                 };
             };
-            self.continuity = behind;
-            if let Err(fault) = behind.check_bytes(batch) {
+            self.continuity = after;
+            if let Err(fault) = after.check_bytes(batch) {
                 return Step::damage(Some(self.position + size as u64), fault);
             }
             self.position += size as u64;
@@ -431,7 +431,7 @@ impl Walk {
             if let Some(digest) = &mut self.digest {
                 digest.add(&header);
             }
-            self.is_behind_damage = false;
+            self.follows_corruption = false;
             self.max_timestamp = self.max_timestamp.max(header.max_timestamp);
             rest = others;
         }
@@ -446,13 +446,13 @@ impl Walk {
         end: u64,
         (next, fault): (Option<u64>, String),
     ) -> Result<(), LogError> {
-        if next.is_some() || !self.is_behind_damage {
+        if next.is_some() || !self.follows_corruption {
             let path = segment_path(&log.path, segment.base_offset, extension::LOG);
             let error = LogError::corrupt(&path, self.position, fault);
-            log.note_corruption(&error);
+            log.record_corruption(&error);
         }
-        self.has_damage = true;
-        self.is_behind_damage = next.is_some();
+        self.has_corruption = true;
+        self.follows_corruption = next.is_some();
         if let Some(next) = next {
             self.position = next;
             return Ok(());

@@ -29,7 +29,7 @@ pub(in crate::log) struct ColdReads {
     reactor: Reactor,
     /// Reports when the last disk read completed, which may be one part of a larger read.
     disk: Disk,
-    turns: Semaphore,
+    permits: Semaphore,
     large_searches: Semaphore,
     direct_files: DirectFiles,
     /// Each read-ahead and its start, oldest first.
@@ -48,7 +48,7 @@ impl ColdReads {
         ColdReads {
             reactor,
             disk,
-            turns: Semaphore::new(COLD_READS_SIZE_MAX),
+            permits: Semaphore::new(COLD_READS_SIZE_MAX),
             large_searches: Semaphore::new(1),
             direct_files: DirectFiles::new(files_max),
             ahead: RefCell::default(),
@@ -59,8 +59,8 @@ impl ColdReads {
     }
 
     /// Returns the budget of bytes in flight for clients' reads.
-    pub(in crate::log) fn turns(&self) -> &Semaphore {
-        &self.turns
+    pub(in crate::log) fn permits(&self) -> &Semaphore {
+        &self.permits
     }
 
     /// Admits one search of a large batch at a time, which bounds their threads and memory.

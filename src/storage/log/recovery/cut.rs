@@ -9,14 +9,14 @@ use crate::log::segment::{align_down, align_up};
 
 /// Durably truncates a file at `position`. It first writes zeros up to `end`, the end of any
 /// nonzero data, so that truncated bytes cannot reappear, and then sets the size.
-pub(in crate::log) async fn cut_file(
+pub(in crate::log) async fn truncate_file(
     disk: &Disk,
     (file, path): (&File, &Path),
     position: u64,
     end: u64,
 ) -> Result<(), LogError> {
     if end > position {
-        zero_behind(disk, (file, path), position, end).await?;
+        zero_after(disk, (file, path), position, end).await?;
     }
     if file.size() != position {
         let cut = file.set_size(position).await;
@@ -30,7 +30,7 @@ pub(in crate::log) async fn cut_file(
 /// zeroed last, once the rest is durable. While any data remains after that batch, its length must
 /// show how far the last flush can have reached, or the next recovery would mistake the rest for
 /// corruption.
-pub(in crate::log) async fn zero_behind(
+pub(in crate::log) async fn zero_after(
     disk: &Disk,
     (file, path): (&File, &Path),
     position: u64,

@@ -115,21 +115,21 @@ impl RestWalk {
         }
     }
 
-    /// Returns the next position in the first `size` bytes of `piece` at which a batch may begin.
-    /// `piece` starts at position `at`. The caller checks the candidate and calls [`Self::found`].
-    pub fn candidate(&mut self, at: u64, piece: &[u8], size: usize) -> Option<u64> {
-        let size = size.min(piece.len());
+    /// Returns the next position in the first `size` bytes of `chunk` at which a batch may begin.
+    /// `chunk` starts at position `at`. The caller checks the candidate and calls [`Self::found`].
+    pub fn candidate(&mut self, at: u64, chunk: &[u8], size: usize) -> Option<u64> {
+        let size = size.min(chunk.len());
         let end = at + size as u64;
         let inside = |position: u64| (position.clamp(at, end) - at) as usize;
         let from = inside(self.next);
-        let is_empty = end_of_nonzero(&piece[inside(self.unknown)..size]) == 0;
+        let is_empty = end_of_nonzero(&chunk[inside(self.unknown)..size]) == 0;
         let found = match is_empty {
             true => None,
-            false => (from..size).find(|&index| self.bounds.may_be_header(&piece[index..])),
+            false => (from..size).find(|&index| self.bounds.may_be_header(&chunk[index..])),
         };
         let to = found.unwrap_or(size);
         let unknown = inside(self.unknown);
-        let nonzero = end_of_nonzero(&piece[unknown..to.max(unknown)]);
+        let nonzero = end_of_nonzero(&chunk[unknown..to.max(unknown)]);
         if nonzero > 0 {
             let end = at + (unknown + nonzero) as u64;
             self.rest.nonzero_end = self.rest.nonzero_end.max(end);

@@ -20,7 +20,7 @@ use ringlog_base::types::Offset;
 use super::judgement::Unflushed;
 use super::remainder::{Remainder, RestBounds};
 use super::rest_search::RestSearch;
-use super::written_mark::mark_place;
+use super::written_mark::mark_position;
 
 /// This many bytes of old batches confirm a write mark, because they cannot be one value. The rest
 /// of a large recycled file is then not read.
@@ -125,7 +125,7 @@ pub(super) struct Suspects {
     bounds: RestBounds,
     unflushed: Option<Unflushed>,
     /// The position of the write mark, until it turns out to be a value.
-    mark_place: Option<u64>,
+    mark_position: Option<u64>,
     invalid: Option<InvalidBatch>,
     /// Bytes of old batches that follow the invalid one.
     old_size: u64,
@@ -139,7 +139,10 @@ impl Suspects {
             from: search.from,
             bounds: search.bounds,
             unflushed: search.unflushed,
-            mark_place: search.bounds.written_at_most.and(mark_place(search.size)),
+            mark_position: search
+                .bounds
+                .written_at_most
+                .and(mark_position(search.size)),
             invalid: None,
             old_size: 0,
             counted: Batches::default(),
@@ -213,7 +216,7 @@ impl Suspects {
             invalid.extend_run(position, header, unflushed);
         }
         self.add(position, header);
-        self.mark_place = self.mark_place.filter(|it| !extent.contains(it));
+        self.mark_position = self.mark_position.filter(|it| !extent.contains(it));
     }
 
     fn add(&mut self, position: u64, header: &BatchHeader) {
@@ -243,9 +246,9 @@ impl Suspects {
     pub(super) fn finish(self, walked: &Remainder) -> Findings {
         let (mut counted, mut all) = (self.counted, self.counted.then(self.beyond_mark));
         let (mut nonzero_end, mut live_end) = (walked.nonzero_end, self.from);
-        match self.mark_place {
+        match self.mark_position {
             // The next recovery needs the mark until the old batches are gone.
-            Some(place) => nonzero_end = nonzero_end.min(place).max(self.from),
+            Some(position) => nonzero_end = nonzero_end.min(position).max(self.from),
             None => (counted, live_end) = (all, nonzero_end),
         }
         // A flush that has passed the header has left it plausible.
@@ -269,7 +272,7 @@ impl Suspects {
             },
             flushed_end_max,
             batches_end: (all.count > 0).then_some((all.end, all.end_offset)),
-            is_recycled: self.mark_place.is_some(),
+            is_recycled: self.mark_position.is_some(),
         }
     }
 }

@@ -19,7 +19,7 @@ use ringlog_formats::log_state::{
 };
 use ringlog_runtime::io::{File, IoClass, OpenOptions};
 
-use super::truncation::Cut;
+use super::truncation::TruncationPoint;
 use crate::log::abort_index::AbortIndex;
 use crate::log::aborts::aborted;
 use crate::log::index::entries::{IndexStart, NO_TIMESTAMP, SegmentIndex};
@@ -45,10 +45,10 @@ struct Replayed {
 
 /// Returns the truncation point before the batch that contains `offset`, and a checkpoint from
 /// which recovery reaches the same state.
-pub(in crate::log) async fn find_cut(
+pub(in crate::log) async fn find_truncation(
     log: &Rc<LogInner>,
     offset: Offset,
-) -> Result<(RecoveryCheckpoint, Cut), LogError> {
+) -> Result<(RecoveryCheckpoint, TruncationPoint), LogError> {
     let segments: Vec<_> = {
         let core = log.core.borrow();
         let until = core.segments.range(..=offset);
@@ -57,7 +57,7 @@ pub(in crate::log) async fn find_cut(
     let last = segments.last().expect("the offset is in the log");
     let (from, snapshot) = newest_snapshot(log, &segments).await?;
     let mut producers = log.state.borrow().producers.clone();
-    let ids = producers.cut(offset);
+    let ids = producers.truncate_to(offset);
     let replayed = match replay_stretches(log, last, offset, (&ids, &producers)).await? {
         Some(replayed) => replayed,
         None => {
@@ -101,7 +101,7 @@ pub(in crate::log) async fn find_cut(
     segment
         .aborted
         .replace(aborts_before(log, last, end).await?);
-    let cut = Cut {
+    let cut = TruncationPoint {
         segment,
         state,
         index: replayed.index,

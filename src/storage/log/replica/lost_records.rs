@@ -69,7 +69,7 @@ impl Log {
                 }
                 read => read?,
             };
-            let bytes = read.pieces.concat();
+            let bytes = read.chunks.concat();
             // Compaction may have left no batch.
             let Ok(first) = BatchHeader::parse(&bytes) else {
                 break;

@@ -99,12 +99,12 @@ impl Log {
             epochs.truncate_from_end(from);
             latest != epochs.latest_epoch() && latest > Some(checked.first_epoch)
         };
-        if had_higher_epoch || checked.gaps_end > log.checkpoint.promised_gaps_end() {
-            Box::pin(checkpoint::promise_gaps(log, checked.gaps_end)).await?;
+        if had_higher_epoch || checked.gaps_end > log.checkpoint.allowed_gaps_end() {
+            Box::pin(checkpoint::allow_gaps(log, checked.gaps_end)).await?;
             if !is_wanted() {
                 return Ok(0);
             }
-            if checked.gaps_end > log.checkpoint.promised_gaps_end() {
+            if checked.gaps_end > log.checkpoint.allowed_gaps_end() {
                 return Err(ReplicateError::Changed);
             }
         }
@@ -131,10 +131,10 @@ impl Log {
         let checked = self.check_batches(&records, Some(epoch))?;
         let checked = checked.filter(|it| it.size == records.len() && it.first_offset >= end);
         let checked = checked.expect("the caller passes whole, new batches");
-        if checked.gaps_end > log.checkpoint.promised_gaps_end() {
-            Box::pin(checkpoint::promise_gaps(log, checked.gaps_end)).await?;
+        if checked.gaps_end > log.checkpoint.allowed_gaps_end() {
+            Box::pin(checkpoint::allow_gaps(log, checked.gaps_end)).await?;
             self.check_ends_at(end)?;
-            if !is_wanted() || checked.gaps_end > log.checkpoint.promised_gaps_end() {
+            if !is_wanted() || checked.gaps_end > log.checkpoint.allowed_gaps_end() {
                 return Err(ReplicateError::Changed);
             }
         }

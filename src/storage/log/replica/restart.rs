@@ -12,7 +12,7 @@ use std::rc::Rc;
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
 
-use super::truncation::{self, Cut};
+use super::truncation::{self, TruncationPoint};
 use crate::log::index::entries::SegmentIndex;
 use crate::log::log::LogInner;
 use crate::log::removal::Target;
@@ -38,7 +38,7 @@ impl Log {
         producers: ProducerState,
     ) -> Result<(), LogError> {
         let log = &self.inner;
-        let _turn = log.replication.rewinding.acquire(1).await;
+        let _permit = log.replication.rewinding.acquire(1).await;
         log.check_open()?;
         if offset < 0 {
             return Err(truncation::out_of_range(log, offset));
@@ -68,7 +68,7 @@ async fn restart(
     let mut empty = empty_checkpoint(offset, producers, &config);
     (empty.state.producers.transactions).start_all_ages(log.reactor.now());
     let active = Segment::sealed(offset, 0, offset, log.reactor.wall_clock());
-    let cut = Cut {
+    let cut = TruncationPoint {
         segment: Rc::clone(&active),
         state: empty.state.clone(),
         index: SegmentIndex::new(offset),

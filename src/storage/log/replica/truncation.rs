@@ -16,10 +16,10 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::LogState;
 use ringlog_runtime::io::{Boxed, File, IoClass, Permit, WRITE_UNIT};
 
-use super::cut_search::find_cut;
+use super::cut_search::find_truncation;
 use crate::log::index::entries::SegmentIndex;
 use crate::log::log::LogInner;
-use crate::log::recovery::cut::cut_file;
+use crate::log::recovery::cut::truncate_file;
 use crate::log::replay::mixed::may_have_tearable_gap;
 use crate::log::segment::Segment;
 use crate::log::segment_files::remove_files;
@@ -35,7 +35,7 @@ const COPY_EXTENSION: &str = "copy.deleted";
 const COPY_SIZE: u64 = 1 << 20;
 
 /// A truncation point, and the log's state there.
-pub(in crate::log) struct Cut {
+pub(in crate::log) struct TruncationPoint {
     /// The segment that contains it, with its remaining size. Its file stays even if it becomes
     /// empty.
     pub(in crate::log) segment: Rc<Segment>,
@@ -91,7 +91,7 @@ fn truncate(log: &Rc<LogInner>, offset: Offset) -> Boxed<'_, Result<Offset, LogE
         if offset < log.checkpoint.wanted_start() {
             return Err(out_of_range(log, offset));
         }
-        let (lowered, cut) = find_cut(log, offset).await?;
+        let (lowered, cut) = find_truncation(log, offset).await?;
         checkpoint::write_slot(log, &lowered).await?;
         let end = cut.state.log_end_offset;
         let gaps_end = log.checkpoint.gaps_end();
@@ -103,10 +103,10 @@ fn truncate(log: &Rc<LogInner>, offset: Offset) -> Boxed<'_, Result<Offset, LogE
             segment.unread().await;
             segment.revoke_reads().await;
         }
-        remove_behind(log, &dropped, end).await?;
+        remove_after(log, &dropped, end).await?;
         // Torn zeros could move a batch into such a gap.
         let must_copy = may_have_tearable_gap(end, gaps_end.min(dropped[0].end_offset.get()));
-        let file = cut_segment(log, &dropped[0], file, active.size.get(), must_copy).await?;
+        let file = truncate_segment(log, &dropped[0], file, active.size.get(), must_copy).await?;
         active.file.replace(Some(file));
         drop(paused.sealing);
         roll::write_indexes(log, &active).await?;
@@ -138,7 +138,7 @@ async fn settle(log: &LogInner) -> Result<(), LogError> {
 /// open for writing.
 pub(in crate::log) fn take_back(
     log: &LogInner,
-    cut: Cut,
+    cut: TruncationPoint,
     first: Offset,
 ) -> (Vec<Rc<Segment>>, Option<File>) {
     let mut core = log.core.borrow_mut();
@@ -173,7 +173,7 @@ pub(in crate::log) fn take_back(
 
 /// Removes the segments and snapshots after the truncation point, the newest segment first. The
 /// first of `dropped` contains that point and loses only its manifest.
-async fn remove_behind(
+async fn remove_after(
     log: &LogInner,
     dropped: &[Rc<Segment>],
     end: Offset,
@@ -207,7 +207,7 @@ async fn remove_behind(
 
 /// Zeroes a segment from `position` to the highest byte ever written, shortens it, and returns it
 /// open for writing.
-async fn cut_segment(
+async fn truncate_segment(
     log: &LogInner,
     segment: &Segment,
     file: Option<File>,
@@ -231,7 +231,7 @@ async fn cut_segment(
         true => position,
         false => segment.size.get(),
     };
-    cut_file(log.directory.disk(), (&file, &path), position, end).await?;
+    truncate_file(log.directory.disk(), (&file, &path), position, end).await?;
     Ok(file)
 }
 
@@ -283,7 +283,7 @@ impl Log {
     /// of them are still recognized.
     pub async fn truncate_to(&self, offset: Offset) -> Result<Offset, LogError> {
         let log = &self.inner;
-        let _turn = log.replication.rewinding.acquire(1).await;
+        let _permit = log.replication.rewinding.acquire(1).await;
         log.check_open()?;
         let end = log.state.borrow().log_end_offset;
         if offset >= end {
@@ -293,7 +293,7 @@ impl Log {
         let truncated = truncate(log, offset).await;
         finish(log);
         truncated.inspect_err(|error| {
-            log.note_corruption(error);
+            log.record_corruption(error);
             log.directory.fail(error);
         })
     }

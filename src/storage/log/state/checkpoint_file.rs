@@ -40,7 +40,7 @@ pub(in crate::log) struct CheckpointFile {
     /// about to append.
     wanted_gaps_end: Cell<Offset>,
     /// The part of `wanted_gaps_end` that both slots have.
-    promised_gaps_end: Cell<Offset>,
+    allowed_gaps_end: Cell<Offset>,
     /// Bytes appended since the log was opened that the recovery point covers.
     pub(in crate::log) covered_bytes: Cell<u64>,
     /// The same for the newest checkpoint that was begun.
@@ -83,7 +83,7 @@ impl CheckpointFile {
             segment_base_offset: Cell::new(0),
             older_segment_base_offset: Cell::new(0),
             wanted_gaps_end: Cell::new(0),
-            promised_gaps_end: Cell::new(0),
+            allowed_gaps_end: Cell::new(0),
             wanted_start: Cell::new(checkpoint.state.log_start_offset),
             unflushed_bytes_max: Cell::new(checkpoint.unflushed_bytes_max),
             gaps_end: Cell::new(checkpoint.gaps_end),
@@ -137,7 +137,7 @@ impl CheckpointFile {
         for known in [
             &self.gaps_end,
             &self.wanted_gaps_end,
-            &self.promised_gaps_end,
+            &self.allowed_gaps_end,
         ] {
             known.update(|known| known.min(end));
         }
@@ -172,8 +172,8 @@ impl CheckpointFile {
     }
 
     /// Below it a batch may be appended after a gap.
-    pub(in crate::log) fn promised_gaps_end(&self) -> Offset {
-        self.promised_gaps_end.get()
+    pub(in crate::log) fn allowed_gaps_end(&self) -> Offset {
+        self.allowed_gaps_end.get()
     }
 
     /// Returns whether neither readers nor recovery need a segment. Recovery may begin in a segment
@@ -272,7 +272,7 @@ impl CheckpointFile {
 
     /// Records that both slots allow the wanted gaps.
     pub(in crate::log) fn gaps_recorded(&self) {
-        self.promised_gaps_end.set(self.wanted_gaps_end.get());
+        self.allowed_gaps_end.set(self.wanted_gaps_end.get());
     }
 
     /// Waits for the running checkpoint, and begins the next. Returns `None` if one that began

@@ -18,7 +18,7 @@ pub(in crate::log) struct ReplicationState {
     /// The log is being copied to another log directory.
     pub(in crate::log) is_copied: Cell<bool>,
     /// The lowest end offset after a truncation that the copy has yet to follow.
-    pub(in crate::log) lowest_cut: Cell<Option<Offset>>,
+    pub(in crate::log) lowest_truncation: Cell<Option<Offset>>,
     pub(in crate::log) producer_reset: Cell<Option<ProducerReset>>,
     /// The appended bytes up to the last batch that the ISR had before this log.
     pub(in crate::log) catch_up_bytes: Cell<u64>,
@@ -33,7 +33,7 @@ impl Default for ReplicationState {
             has_corruption: Cell::new(false),
             caches_tail: Cell::new(true),
             is_copied: Cell::new(false),
-            lowest_cut: Cell::new(None),
+            lowest_truncation: Cell::new(None),
             producer_reset: Cell::new(None),
             catch_up_bytes: Cell::new(0),
         }
@@ -43,7 +43,7 @@ impl Default for ReplicationState {
 impl ReplicationState {
     /// Records the log's new end.
     pub(in crate::log) fn truncated_to(&self, end: Offset) {
-        self.lowest_cut
+        self.lowest_truncation
             .update(|it| Some(it.map_or(end, |it| it.min(end))));
         self.high_watermark.update(|it| it.map(|it| it.min(end)));
         self.checkpointed_high_watermark.update(|it| it.min(end));

@@ -279,9 +279,9 @@ impl Tail {
                     size: batch.size(),
                 });
             } else {
-                read.pieces.push(batch.head.clone());
+                read.chunks.push(batch.head.clone());
                 if !batch.body.is_empty() {
-                    read.pieces.push(batch.body.clone());
+                    read.chunks.push(batch.body.clone());
                 }
             }
             read.next_offset = batch.last_offset + 1;

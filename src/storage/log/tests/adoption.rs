@@ -79,7 +79,7 @@ async fn check_reads(log: &Log, expected: &[Offset]) {
     for from in 41..end {
         let first = expected.iter().find(|&&offset| offset >= from);
         let batches = read(log, from).await.unwrap();
-        let bytes = batches.pieces.concat();
+        let bytes = batches.chunks.concat();
         let found = (bytes.len() >= HEADER_SIZE).then(|| BatchHeader::parse(&bytes).unwrap());
         assert_eq!(
             found.map(|header| header.base_offset),
@@ -124,7 +124,7 @@ fn a_log_of_kafkas_is_read_across_its_gaps_and_goes_on_without() {
 
 /// Where others may be missing, too: what the index names is there.
 #[test]
-fn a_damaged_entry_behind_the_end_takes_no_record() {
+fn a_corrupt_entry_behind_the_end_takes_no_record() {
     let sim = simulation(1);
     put_kafkas(&sim);
     // The last of the batches at 44, 45 and 52, but for a flipped bit.
@@ -223,7 +223,7 @@ fn without_its_checkpoint_a_log_with_gaps_is_offline_and_not_cut() {
             panic!("it is not known whether the gaps are legal");
         };
         assert!(fault.contains("offsets are missing"), "{fault}");
-        assert!(!can_be_cut(&directory, small_segments()).await);
+        assert!(!can_truncate(&directory, small_segments()).await);
     });
     assert!(
         SEGMENTS.map(|(base, _)| contents(base)) == before,

@@ -173,7 +173,7 @@ async fn ids(log: &Log) -> Vec<Timestamp> {
     for offset in start..end {
         let read = read(log, offset).await;
         let read = read.unwrap_or_else(|error| panic!("{LOST}: {error}"));
-        let bytes = read.pieces.concat();
+        let bytes = read.chunks.concat();
         let batch = BatchIter::new(&bytes, CrcCheck::Verify).next();
         ids.push(batch.expect("a valid batch").max_timestamp);
     }

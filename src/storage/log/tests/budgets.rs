@@ -89,8 +89,8 @@ fn leased_files_pass_from_an_idle_shard_to_a_busy_one() {
     for is_direct in [true, false] {
         run(&simulation(3), move |reactor| async move {
             let (pool, was_short) = (LeasePool::new(4), Rc::new(Cell::new(false)));
-            let noted = Rc::clone(&was_short);
-            let on_shortage: Rc<dyn Fn()> = Rc::new(move || noted.set(true));
+            let recorded = Rc::clone(&was_short);
+            let on_shortage: Rc<dyn Fn()> = Rc::new(move || recorded.set(true));
             let mut logs = Vec::new();
             for shard in 0..2 {
                 let directory = directory_of(&reactor, shard, TailBudget::new(0)).await;

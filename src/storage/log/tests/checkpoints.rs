@@ -40,7 +40,7 @@ fn removing_the_checkpoint_is_advised_for_a_corrupt_segment_but_not_for_other_fi
         sim.put_file(MachineId::FIRST, &path, b"x").unwrap();
         run(&sim, |reactor| async move {
             let directory = open_directory(&reactor).await;
-            let found = can_be_cut(&directory, small_segments()).await;
+            let found = can_truncate(&directory, small_segments()).await;
             assert_eq!(found, is_advised, "{name}");
             let checkpoint = log_path(CHECKPOINT_FILE);
             reactor.disk().remove_file(&checkpoint).await.unwrap();
@@ -106,7 +106,7 @@ fn a_log_whose_first_segments_are_gone_starts_with_the_next() {
 
 /// Readers must not stop at a gap after the segment that was not deleted.
 #[test]
-fn what_a_damaged_checkpoint_brings_back_after_a_failed_drop_has_no_hole() {
+fn what_a_corrupt_checkpoint_brings_back_after_a_failed_drop_has_no_hole() {
     let sim = Rc::new(simulation(4));
     let world = Rc::clone(&sim);
     run(&sim, |reactor| async move {
@@ -342,7 +342,7 @@ fn who_waits_for_a_checkpoint_that_is_being_made_shares_the_next() {
 
 /// The older slot may name a segment that is gone since.
 #[test]
-fn a_damaged_checkpoint_costs_no_record() {
+fn a_corrupt_checkpoint_costs_no_record() {
     let sim = simulation(9);
     let config = || LogConfig {
         retention_size: Some(0),
@@ -361,9 +361,9 @@ fn a_damaged_checkpoint_costs_no_record() {
     let path = log_path(CHECKPOINT_FILE);
     let sound = sim.file_contents(MachineId::FIRST, &path).unwrap();
     let slots = [0, sound.len() / 2];
-    for damaged in [&slots[..1], &slots[1..], &slots] {
+    for corrupted in [&slots[..1], &slots[1..], &slots] {
         let mut bytes = sound.clone();
-        for slot in damaged {
+        for slot in corrupted {
             bytes[slot + 30] ^= 1;
         }
         sim.put_file(MachineId::FIRST, &path, &bytes).unwrap();
@@ -384,7 +384,7 @@ fn a_damaged_checkpoint_costs_no_record() {
 
 /// It has no checksum: an epoch that has become a larger one would end the log.
 #[test]
-fn without_a_checkpoint_a_damaged_file_of_epochs_costs_no_record() {
+fn without_a_checkpoint_a_corrupt_file_of_epochs_costs_no_record() {
     let sim = simulation(10);
     let config = || LogConfig {
         retention_size: Some(4096),

@@ -49,15 +49,15 @@ fn what_one_shard_has_written_no_flush_of_it_confirms_after_one_of_another_shard
             path.to_string_lossy().contains("failing")
         });
         failing.flush_all().await.unwrap_err();
-        let refused = other.flush_all().await;
+        let rejected = other.flush_all().await;
         assert!(
-            matches!(refused, Err(LogError::Failed { .. })),
-            "{refused:?}"
+            matches!(rejected, Err(LogError::Failed { .. })),
+            "{rejected:?}"
         );
         assert_eq!(other.durable_end(), 0);
         // Its own tasks end when it is told.
         second.notice_failure();
-        first.failure_noted().await;
+        first.failure_recorded().await;
         assert!(second.stop().await.is_err());
     });
     // Both have left word, in one file.
@@ -89,10 +89,10 @@ fn a_flush_that_fails_as_the_directory_is_opened_is_noted_for_the_next_start() {
     let (failed, state) = start();
     assert!(matches!(failed, Some(LogError::Flush { .. })), "{failed:?}");
     assert_eq!(state, DirectoryState::Lost);
-    let (refused, _) = start();
+    let (rejected, _) = start();
     assert!(
-        matches!(refused, Some(LogError::NotTrusted { .. })),
-        "{refused:?}"
+        matches!(rejected, Some(LogError::NotTrusted { .. })),
+        "{rejected:?}"
     );
 }
 
@@ -124,7 +124,7 @@ fn a_sync_for_which_there_was_no_descriptor_is_no_failed_flush() {
             let error = std::io::Error::from_raw_os_error(code);
             directory.fail(&LogError::flush(Path::new(DIRECTORY), error));
             assert!(directory.is_lost());
-            directory.failure_noted().await;
+            directory.failure_recorded().await;
         }
         open_directory(&reactor).await;
     });

@@ -140,9 +140,9 @@ fn a_flipped_bit_in_an_index_costs_nobody_a_record() {
         let sound = sim.file_contents(MachineId::FIRST, &path).unwrap();
         assert!(sound.len() >= 8 * (BATCHES_PER_SEGMENT as usize - 1));
         for (position, bit) in (0..sound.len()).zip((0..8).cycle()) {
-            let mut damaged = sound.clone();
-            damaged[position] ^= 1 << bit;
-            sim.put_file(MachineId::FIRST, &path, &damaged).unwrap();
+            let mut corrupted = sound.clone();
+            corrupted[position] ^= 1 << bit;
+            sim.put_file(MachineId::FIRST, &path, &corrupted).unwrap();
             let what = format!("byte {position}, bit {bit} of {extension}");
             check(&sim, first, &what);
         }
@@ -159,13 +159,13 @@ fn an_index_that_is_gone_or_cut_off_is_made_anew() {
         let half = sound.len() / 2 + 1;
         let mut zeroed = sound.clone();
         zeroed[half..].fill(0);
-        for damaged in [&sound[..half], &zeroed, &[]] {
-            if damaged.is_empty() && extension == extension::INDEX {
+        for corrupted in [&sound[..half], &zeroed, &[]] {
+            if corrupted.is_empty() && extension == extension::INDEX {
                 // So may be that of a small segment.
                 continue;
             }
-            sim.put_file(MachineId::FIRST, &path, damaged).unwrap();
-            let what = format!("{} bytes of {extension}", damaged.len());
+            sim.put_file(MachineId::FIRST, &path, corrupted).unwrap();
+            let what = format!("{} bytes of {extension}", corrupted.len());
             check(&sim, first, &what);
             let after = sim.file_contents(MachineId::FIRST, &path);
             assert!(after.as_ref() == Some(&sound), "{what}");
@@ -182,7 +182,7 @@ fn an_index_that_is_gone_or_cut_off_is_made_anew() {
 
 /// A time that has become one of decades ago: by it the segment would be too old.
 #[test]
-fn retention_deletes_nothing_for_a_damaged_time() {
+fn retention_deletes_nothing_for_a_corrupt_time() {
     let (sim, first) = written();
     let path = index_path(extension::TIME_INDEX);
     let mut times = sim.file_contents(MachineId::FIRST, &path).unwrap();
@@ -304,9 +304,9 @@ fn flip_in_the_newest_index(is_checkpointed: bool) {
             .len();
         for (position, bit) in (0..size).zip((0..8).cycle()) {
             let (sim, first) = killed();
-            let mut damaged = sim.file_contents(MachineId::FIRST, &path).unwrap();
-            damaged[position] ^= 1 << bit;
-            sim.put_file(MachineId::FIRST, &path, &damaged).unwrap();
+            let mut corrupted = sim.file_contents(MachineId::FIRST, &path).unwrap();
+            corrupted[position] ^= 1 << bit;
+            sim.put_file(MachineId::FIRST, &path, &corrupted).unwrap();
             check(
                 &sim,
                 first,
@@ -318,7 +318,7 @@ fn flip_in_the_newest_index(is_checkpointed: bool) {
 
 /// The index is rebuilt from the segment.
 #[test]
-fn a_damaged_index_costs_nobody_a_record_on_a_full_disk() {
+fn a_corrupt_index_costs_nobody_a_record_on_a_full_disk() {
     let (sim, first) = written();
     run(&sim, |reactor| async move {
         let (directory, log) = open(&reactor, config()).await;
@@ -342,19 +342,19 @@ fn entries_in_a_row_that_lead_nowhere_cost_nobody_a_record() {
     let path = index_path(extension::INDEX);
     let sound = sim.file_contents(MachineId::FIRST, &path).unwrap();
     for from in 0..=sound.len() / 8 - ROW {
-        let mut damaged = sound.clone();
+        let mut corrupted = sound.clone();
         // The lowest byte of each position.
         for entry in from..from + ROW {
-            damaged[8 * entry + 7] ^= 1;
+            corrupted[8 * entry + 7] ^= 1;
         }
-        sim.put_file(MachineId::FIRST, &path, &damaged).unwrap();
+        sim.put_file(MachineId::FIRST, &path, &corrupted).unwrap();
         check(&sim, first, &format!("entries from {from} on"));
     }
 }
 
 /// What seems to begin inside of a batch shows that its length has changed, if it is there.
 #[test]
-fn a_damaged_entry_takes_no_large_batch() {
+fn a_corrupt_entry_takes_no_large_batch() {
     const SIZE: usize = 3 << 19;
     const COUNT: usize = 5;
     let config = || LogConfig {
@@ -377,9 +377,9 @@ fn a_damaged_entry_takes_no_large_batch() {
     for entry in 0..COUNT - 1 {
         // Of the position, by half a MiB and more.
         for bit in 19..23 {
-            let mut damaged = sound.clone();
-            damaged[8 * entry + 7 - bit / 8] ^= 1 << (bit % 8);
-            sim.put_file(MachineId::FIRST, &path, &damaged).unwrap();
+            let mut corrupted = sound.clone();
+            corrupted[8 * entry + 7 - bit / 8] ^= 1 << (bit % 8);
+            sim.put_file(MachineId::FIRST, &path, &corrupted).unwrap();
             run(&sim, |reactor| async move {
                 let (_directory, log) = open(&reactor, config()).await;
                 for offset in 0..COUNT as Offset {

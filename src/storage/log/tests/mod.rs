@@ -88,9 +88,9 @@ async fn try_open(directory: &LogDirectory, config: LogConfig) -> Result<Log, Lo
 }
 
 /// Returns whether the log, which must fail to open, can be recovered by removing its checkpoint.
-async fn can_be_cut(directory: &LogDirectory, config: LogConfig) -> bool {
+async fn can_truncate(directory: &LogDirectory, config: LogConfig) -> bool {
     let opened = Log::open(directory, open_options(config)).await;
-    opened.err().expect("the log does not open").can_be_cut()
+    opened.err().expect("the log does not open").can_truncate()
 }
 
 fn open_options(config: LogConfig) -> OpenLog {
@@ -236,6 +236,6 @@ async fn read_in(
     mode: DirectMode,
     request: ReadRequest,
 ) -> Result<(ReadBatches, u64), LogError> {
-    let mut turn = log.cold_turn(&request).await;
-    log.read_direct(request, mode, &mut turn).await
+    let mut permit = log.cold_permit(&request).await;
+    log.read_direct(request, mode, &mut permit).await
 }

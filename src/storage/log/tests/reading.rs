@@ -41,7 +41,7 @@ fn a_read_in_turn_counts_all_that_it_reads() {
     run(&simulation(42), |reactor| async move {
         let (directory, log) = open(&reactor, one_segment()).await;
         // Room for one of two that are so large, and for the beginnings of both.
-        let size = directory.cold_reads().turns().capacity() / 8 * 7;
+        let size = directory.cold_reads().permits().capacity() / 8 * 7;
         let offset = append_sized(&reactor, &log, size);
         log.flush_all().await.unwrap();
         let request = ReadRequest {
@@ -52,8 +52,8 @@ fn a_read_in_turn_counts_all_that_it_reads() {
         let reads = [(); 2].map(|()| {
             let log = log.clone();
             reactor.spawn(async move {
-                let turn = log.cold_turn(&request).await;
-                let read = log.read_cold_in_turn(request, turn).await;
+                let turn = log.cold_permit(&request).await;
+                let read = log.read_cold_with_permit(request, turn).await;
                 let (batches, permit) = read.unwrap();
                 assert!(batches.size > size);
                 assert!(permit.unwrap().amount() >= batches.size);
@@ -62,8 +62,8 @@ fn a_read_in_turn_counts_all_that_it_reads() {
         for read in reads {
             read.await;
         }
-        let turns = directory.cold_reads().turns();
-        assert_eq!(turns.available(), turns.capacity());
+        let permits = directory.cold_reads().permits();
+        assert_eq!(permits.available(), permits.capacity());
     });
 }
 

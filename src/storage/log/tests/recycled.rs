@@ -255,5 +255,8 @@ fn a_mark_is_of_one_segment_and_one_position() {
     assert_eq!(written_at_most(&mark, BASE_OFFSET, 12_288), None);
     mark[30] ^= 1;
     assert_eq!(written_at_most(&mark, BASE_OFFSET, 16_384), None);
-    assert_eq!([0, 8_191, 8_192].map(mark_place), [None, None, Some(4_096)]);
+    assert_eq!(
+        [0, 8_191, 8_192].map(mark_position),
+        [None, None, Some(4_096)]
+    );
 }

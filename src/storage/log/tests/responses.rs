@@ -44,7 +44,7 @@ fn the_parts_of_large_responses_have_every_batch_and_read_it_about_once() {
                     let estimate = log.estimate_read(&rest);
                     let read = read_in(&log, DirectMode::PartOf(size_max), rest).await;
                     let batches = read.unwrap().0;
-                    for batch in BatchIter::new(&batches.pieces.concat(), CrcCheck::Verify) {
+                    for batch in BatchIter::new(&batches.chunks.concat(), CrcCheck::Verify) {
                         assert_eq!(batch.base_offset, offset as Offset);
                         offset += 1;
                     }

@@ -201,8 +201,8 @@ fn files_go_after_the_delay_and_the_start_is_there_after_a_power_cut() {
             "00000000000000000003.timeindex.deleted",
         ];
         assert_eq!(files(&reactor, ".deleted").await, deleted);
-        let refused = read(&log, 6).await.unwrap_err();
-        assert!(matches!(refused, LogError::OffsetOutOfRange { .. }));
+        let rejected = read(&log, 6).await.unwrap_err();
+        assert!(matches!(rejected, LogError::OffsetOutOfRange { .. }));
         assert_eq!(read(&log, 7).await.unwrap().next_offset, 8);
         reactor.sleep(Duration::from_secs(59)).await;
         assert_eq!(files(&reactor, ".deleted").await, deleted);

@@ -39,7 +39,7 @@ pub(super) async fn contents(log: &Log) -> Vec<u8> {
     let (mut bytes, mut offset) = (Vec::new(), log.state().log_start_offset);
     while offset < log.state().log_end_offset {
         let batches = read(log, offset).await.unwrap();
-        bytes.extend(batches.pieces.concat());
+        bytes.extend(batches.chunks.concat());
         offset = batches.next_offset;
     }
     bytes

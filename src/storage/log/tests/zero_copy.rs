@@ -30,7 +30,7 @@ fn page_of_the_next_write_is_not_lent() {
         let (_directory, log) = open(&reactor, large_segments()).await;
         append(&reactor, &log, 4).await;
         let records = lend(&log, 3).await;
-        let whole = read(&log, 3).await.unwrap().pieces.concat();
+        let whole = read(&log, 3).await.unwrap().chunks.concat();
         assert_eq!((records.size(), records.next_offset), (whole.len(), 4));
         assert_eq!(records.tail.len(), 4 * whole.len() - 4096);
         assert!(whole.ends_with(&records.tail));

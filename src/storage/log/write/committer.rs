@@ -41,7 +41,7 @@ pub(super) async fn sync(log: Rc<LogInner>) {
             log.schedule(WriteState::begin_sync);
         }
         log.schedule(WriteState::end_sync);
-        log.tell_progress();
+        log.report_progress();
     }
 }
 

@@ -14,7 +14,7 @@ use crate::log::index::files::IndexFiles;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, WRITE_SIZE_MAX};
 use crate::log::segment_state::SegmentState;
-use crate::log::{AppendPlan, BrokenRule, Landmark, LogError, extension, segment_path};
+use crate::log::{AppendPlan, BrokenRule, CoveragePoint, LogError, extension, segment_path};
 
 /// The largest offset relative to a segment's base offset. Index entries hold it in 32 bits.
 pub(in crate::log) const RELATIVE_OFFSET_MAX: i64 = i32::MAX as i64;
@@ -71,7 +71,7 @@ pub(in crate::log) fn roll(
     let durable_target = log.ends().appended.bytes;
     log.directory.metrics().count_one(Counter::SegmentsRolled);
     if log.write_state().is_syncing() {
-        log.directory.reached(Landmark::RollDuringFlush);
+        log.directory.reached(CoveragePoint::RollDuringFlush);
     }
     let reactor = log.reactor.clone();
     let creating = create(Rc::clone(log), Rc::clone(&segment), snapshot);

@@ -13,7 +13,7 @@ use ringlog_base::types::{Monotonic, Offset};
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT, WriteBuffer};
 
 use super::allocate_ahead;
-use crate::log::landmark::WritePath;
+use crate::log::coverage_point::WritePath;
 use crate::log::log::{Core, LogInner};
 use crate::log::schedule::{NextWrite, Site};
 use crate::log::segment::{Segment, WRITE_SIZE_MAX, align_down, align_up};
@@ -218,7 +218,7 @@ async fn carry_out(log: Rc<LogInner>, write: Write, buffer: WriteBuffer, work: W
     let metrics = directory.metrics();
     let events = metrics.events();
     if write.is_durable {
-        (directory.landmarks()).count_path(|| WritePath::DurableSegmentWrite);
+        (directory.coverage()).count_path(|| WritePath::DurableSegmentWrite);
         metrics.record(Distribution::FlushLogs, 1);
         metrics.record(Distribution::FlushSize, write.range.end - write.range.start);
         let mut writing = pin!(write.file.write_durably(buffer, position));

@@ -16,7 +16,7 @@ use crate::log::read::{index_search, read_size, reader};
 use crate::log::segment::Segment;
 use crate::log::segment::cached::CachedSegment;
 use crate::log::segment::runs::{self, BATCH_SIZE_MAX, Run};
-use crate::log::{COLD_READ_SIZE, FILL_TIME_MAX, Landmark, Log, ReadOutcome, ReadRequest};
+use crate::log::{COLD_READ_SIZE, CoveragePoint, FILL_TIME_MAX, Log, ReadOutcome, ReadRequest};
 
 /// Bytes of one partition in a response, and that are loaded ahead for the next one.
 const RESPONSE_SIZE_MAX: usize = 48 << 20;
@@ -59,13 +59,13 @@ impl Log {
     /// `None` if they must be read with [`Log::read_cold`] instead.
     ///
     /// **Invariant:** the request's bound is at most the high watermark, and the caller holds a
-    /// [`Log::cold_turn`] and awaits this to its end.
+    /// [`Log::cold_permit`] and awaits this to its end.
     pub async fn read_through_cache(&self, request: &ReadRequest) -> Option<FileRecords> {
         let log = &self.inner;
         if !is_cold(log, request) {
             return None;
         }
-        log.directory.reached(Landmark::ColdRead);
+        log.directory.reached(CoveragePoint::ColdRead);
         let _read = log.directory.cold_reads().begin();
         let segment = log.core.borrow().segment_of(request.offset)?;
         let _lease = segment.lease();
@@ -402,8 +402,8 @@ impl Source {
     async fn prefetch(&self, position: u64, request: &ReadRequest) {
         let (reads, mut last_start) = (self.log.directory.cold_reads(), None);
         loop {
-            let _turn = reads
-                .turns()
+            let _permit = reads
+                .permits()
                 .acquire(read_size::usual(request.size_max))
                 .await;
             let _loading = self.cached.loading.acquire(1).await;

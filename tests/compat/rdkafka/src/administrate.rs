@@ -29,7 +29,7 @@ pub fn run() -> Result<(), Failure> {
         .set("group.id", "unused");
     let admin: Admin = config.create()?;
     let consumer: BaseConsumer = config.create()?;
-    let answer = match options.op.as_str() {
+    let response = match options.op.as_str() {
         "create" => create(&admin, &options)?,
         "delete" => {
             let names: Vec<&str> = options.topics.keys().map(String::as_str).collect();
@@ -48,7 +48,7 @@ pub fn run() -> Result<(), Failure> {
         "delete_records" => delete_records(&admin, &options)?,
         other => return Err(format!("no operation called {other:?}").into()),
     };
-    println!("{answer}");
+    println!("{response}");
     Ok(())
 }
 

@@ -144,14 +144,14 @@ fn any_request_decodes_as_if_it_were_received_whole() {
 }
 
 #[test]
-fn a_damaged_request_gets_the_same_verdict_and_spoils_no_later_one() {
+fn a_corrupt_request_gets_the_same_verdict_and_spoils_no_later_one() {
     for version in [7, 9, 13] {
         let frame = request(version, &[vec![50_000], vec![50_000]], 0);
         let frames = (6..60).chain(50_040..50_085).flat_map(|position| {
             [1, 0x80].map(|bit| {
-                let mut damaged = frame.to_vec();
-                damaged[position] ^= bit;
-                Bytes::from(damaged)
+                let mut corrupted = frame.to_vec();
+                corrupted[position] ^= bit;
+                Bytes::from(corrupted)
             })
         });
         assert_unchanged(&Vec::from_iter(frames));

@@ -178,7 +178,7 @@ fn replicate(
     logging::trace!(partition = %replica.log().partition(), ?fetch, bounds.high_watermark, "fetch");
     // Consumers of a follower see records only when it has the high watermark.
     bounds.is_cut_short =
-        core.replication.config.fetches_by_rack && replica.tell_high_watermark(node_id);
+        core.replication.config.fetches_by_rack && replica.notify_high_watermark(node_id);
     // No commit waits for a replica that is left out. With committed records only, it need not
     // truncate its log on a slow disk when this leader fails, and the ISR needs it at once.
     let end_bound = if is_left_out {

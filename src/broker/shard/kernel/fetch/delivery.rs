@@ -63,7 +63,7 @@ impl Delivery {
         if batches.next_offset != high_watermark || batches.size > size_max {
             return None;
         }
-        let (records, is_shared) = shared_or_copied(batches.pieces, batches.size);
+        let (records, is_shared) = shared_or_copied(batches.chunks, batches.size);
         // No transaction is open, so an aborted one that overlaps the records has its marker here.
         if BatchIter::new(&records, CrcCheck::Skip).any(|it| it.is_transactional()) {
             return None;
@@ -91,12 +91,12 @@ impl Delivery {
     }
 }
 
-/// Returns `pieces` as one buffer, and whether it shares their memory.
-fn shared_or_copied(mut pieces: Vec<Bytes>, size: usize) -> (Bytes, bool) {
-    if pieces.len() == 1 && size >= SHARED_SIZE_MIN {
-        (pieces.remove(0), true)
+/// Returns `chunks` as one buffer, and whether it shares their memory.
+fn shared_or_copied(mut chunks: Vec<Bytes>, size: usize) -> (Bytes, bool) {
+    if chunks.len() == 1 && size >= SHARED_SIZE_MIN {
+        (chunks.remove(0), true)
     } else {
-        (copied(&pieces, 0, size), false)
+        (copied(&chunks, 0, size), false)
     }
 }
 

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck};
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 use ringlog_storage::log::{
-    COLD_READ_SIZE_MIN, DirectMode, FILL_TIME_MAX, Log, LogError, ReadBatches, ReadRequest,
-    ReadSource, Rest, Turn,
+    COLD_READ_SIZE_MIN, DirectMode, FILL_TIME_MAX, Log, LogError, ReadBatches, ReadPermit,
+    ReadRequest, ReadSource, Rest,
 };
 
 use super::ranges::{COPIED_SIZE_MAX, copied};
@@ -52,16 +52,16 @@ impl DirectRead {
         self,
         core: &Rc<Core>,
         log: &Log,
-        mut turn: Turn<'_>,
+        mut permit: ReadPermit<'_>,
     ) -> Result<(ReadBatches, u64), KafkaErrorCode> {
         let deadline = core.reactor.now() + FILL_TIME_MAX;
         let mode = DirectMode::PartOf(self.request.size_max);
-        let read = log.read_direct(self.request, mode, &mut turn).await;
+        let read = log.read_direct(self.request, mode, &mut permit).await;
         let (mut batches, generation) = read.map_err(|error| report(core, log, &error))?;
         while batches.size > 0 && batches.next_offset < self.request.end_bound {
             let rest = self.request.after(batches.size, batches.next_offset);
             // librdkafka doubles its limit after each response without records, and fails at 1 GiB.
-            let size_max = if batches.pieces.len() < EMPTY_READ_COUNT_MAX && is_only_empty(&batches)
+            let size_max = if batches.chunks.len() < EMPTY_READ_COUNT_MAX && is_only_empty(&batches)
             {
                 self.size_max
             } else if core.reactor.now() < deadline && has_space(log, &rest) {
@@ -72,13 +72,13 @@ impl DirectRead {
             // Chunks that were read ahead would be verified without a pause.
             core.reactor.yield_now().await;
             // After an error, the next fetch begins with that batch and reports it.
-            let Ok((more, current)) = log.read_direct(rest, mode, &mut turn).await else {
+            let Ok((more, current)) = log.read_direct(rest, mode, &mut permit).await else {
                 break;
             };
             if more.size == 0 || batches.size + more.size > size_max || current != generation {
                 break;
             }
-            batches.pieces.extend(more.pieces);
+            batches.chunks.extend(more.chunks);
             batches.size += more.size;
             batches.next_offset = more.next_offset;
         }
@@ -96,12 +96,12 @@ impl DirectRead {
         if let Some(left) = (self.unreserved.get() + self.reserved).checked_sub(size) {
             self.unreserved.set(left);
             if (1..=COPIED_SIZE_MAX).contains(&size) {
-                batches.pieces = vec![copied(&batches.pieces, 0, size)];
+                batches.chunks = vec![copied(&batches.chunks, 0, size)];
             }
             return batches;
         }
         // The fetch offset may lie in a gap at the end of an earlier segment.
-        let first = batches.pieces.first();
+        let first = batches.chunks.first();
         let first = first.and_then(|it| BatchHeader::parse(it).ok());
         let offset = (self.request.offset).max(first.map_or(0, |it| it.base_offset));
         if first.is_some_and(|it| it.size_in_bytes() > self.request.size_max) {
@@ -113,7 +113,7 @@ impl DirectRead {
             split_batches::keep(core, key, &batches);
         }
         ReadBatches {
-            pieces: Vec::new(),
+            chunks: Vec::new(),
             rest: Some(Rest { offset, size }),
             ..batches
         }
@@ -129,11 +129,11 @@ fn has_space(log: &Log, rest: &ReadRequest) -> bool {
 fn is_only_empty(batches: &ReadBatches) -> bool {
     // A chunk from the tail cache may begin inside a batch.
     let begins_empty =
-        |piece: &[u8]| BatchHeader::parse(piece).is_ok_and(|it| it.record_count == 0);
-    let is_empty = |piece: &[u8]| {
-        begins_empty(piece) && BatchIter::new(piece, CrcCheck::Skip).all(|it| it.record_count == 0)
+        |chunk: &[u8]| BatchHeader::parse(chunk).is_ok_and(|it| it.record_count == 0);
+    let is_empty = |chunk: &[u8]| {
+        begins_empty(chunk) && BatchIter::new(chunk, CrcCheck::Skip).all(|it| it.record_count == 0)
     };
-    batches.source == ReadSource::Disk && batches.pieces.iter().all(|it| is_empty(it))
+    batches.source == ReadSource::Disk && batches.chunks.iter().all(|it| is_empty(it))
 }
 
 fn report(core: &Rc<Core>, log: &Log, error: &LogError) -> KafkaErrorCode {

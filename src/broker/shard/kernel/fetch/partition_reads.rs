@@ -27,14 +27,14 @@ use super::query::{
     PendingRead, ResidentRecords,
 };
 use super::watch::WatcherHandle;
-use crate::shard::kernel::broken_promise::{self, BrokenPromise};
+use crate::shard::kernel::broken_guarantee::{self, BrokenGuarantee};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::kernel::replicas::replica::Replica;
 
 /// A planned read that has no permit after this time is left out, unless it is its query's first.
-const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
+const PERMIT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The state of one partition after everything that needs no waiting.
 enum Started {
@@ -100,12 +100,12 @@ pub(in crate::shard) fn start(
     }
     let mut fetch = Fetch::new(core, &query, watcher);
     let started: Vec<Started> = query.items.iter().map(|it| fetch.read(it)).collect();
-    let Some(answered) = fetch.answered else {
+    let Some(responded) = fetch.answered else {
         let reads = started.into_iter().map(|one| match one {
             Started::Done(read) => read,
             Started::Cold(_) | Started::Unlisted(..) => unreachable!("nothing waits for the disk"),
         });
-        core.answer(to, reads.collect());
+        core.send_reply(to, reads.collect());
         return;
     };
     let (waiting, began) = (Rc::clone(core), core.reactor.now());
@@ -121,8 +121,8 @@ pub(in crate::shard) fn start(
                 }
             });
         }
-        waiting.answer(to, reads);
-        answered.notify_all();
+        waiting.send_reply(to, reads);
+        responded.notify_all();
     };
     core.reactor.spawn(finish).detach();
 }
@@ -425,26 +425,26 @@ impl<'a> Fetch<'a> {
         may_wait: bool,
     ) -> Task<Result<Cold, KafkaErrorCode>> {
         let core = Rc::clone(self.core);
-        let answered = self.answered.get_or_insert_default().notified();
+        let responded = self.answered.get_or_insert_default().notified();
         self.core.reactor.spawn(async move {
-            if core.breaks(BrokenPromise::NeverReadsCold) {
+            if core.breaks(BrokenGuarantee::NeverReadsCold) {
                 std::future::pending::<()>().await;
             }
-            let turn = async { Some(log.cold_turn(&request).await) };
+            let permit = async { Some(log.cold_permit(&request).await) };
             let unwanted = async {
                 if may_wait {
-                    answered.await;
+                    responded.await;
                 } else {
-                    core.reactor.timeout(TURN_WAIT_MAX, answered).await;
+                    core.reactor.timeout(PERMIT_WAIT_MAX, responded).await;
                 }
                 None
             };
-            let Some(turn) = future::or(turn, unwanted).await else {
+            let Some(permit) = future::or(permit, unwanted).await else {
                 let path = direct.map_or(PendingPath::PageCache, |_| PendingPath::Direct);
                 return Ok(Cold::Pending(path));
             };
             if let Some(direct) = direct {
-                let (batches, generation) = direct.run(&core, &log, turn).await?;
+                let (batches, generation) = direct.run(&core, &log, permit).await?;
                 return Ok(Cold::Read(Records::Batches(batches, generation)));
             }
             Ok(match log.read_through_cache(&request).await {
@@ -513,7 +513,7 @@ impl Target {
     fn filled(self, core: &Core, records: Records) -> PartitionRead {
         let (source, held) = match &records {
             Records::File(records, _) => (ReadSource::Disk, std::slice::from_ref(&records.tail)),
-            Records::Batches(batches, _) => (batches.source, &batches.pieces[..]),
+            Records::Batches(batches, _) => (batches.source, &batches.chunks[..]),
         };
         self.count(core, source, held.iter().map(Bytes::len).sum());
         let mut read = self.bounds;
@@ -535,7 +535,7 @@ impl Target {
             }
             Records::Batches(batches, generation) => {
                 read.is_cut_short = batches.size > 0 && batches.next_offset < self.end_bound;
-                read.records = batches.pieces;
+                read.records = batches.chunks;
                 let rest = batches.rest.map(|rest| DeferredRange {
                     partition: self.partition,
                     offset: rest.offset,
@@ -554,8 +554,8 @@ impl Target {
             }
         }
         read.lacks_space &= read.is_cut_short;
-        if core.broken.promise.is_some() {
-            broken_promise::at_fetch(core, &mut read);
+        if core.broken.guarantee.is_some() {
+            broken_guarantee::at_fetch(core, &mut read);
         }
         let new_size = read.size_in_bytes().saturating_sub(self.counted_size);
         if self.is_for_follower {
@@ -579,7 +579,7 @@ fn counter(source: ReadSource) -> Counter {
 }
 
 /// Counts bytes that are sent from memory by the path that read them.
-pub(in crate::shard) fn count_bytes(core: &Core, source: ReadSource, pieces: &[Bytes]) {
-    let size: usize = pieces.iter().map(Bytes::len).sum();
+pub(in crate::shard) fn count_bytes(core: &Core, source: ReadSource, chunks: &[Bytes]) {
+    let size: usize = chunks.iter().map(Bytes::len).sum();
     core.metrics.count(counter(source), size as u64);
 }

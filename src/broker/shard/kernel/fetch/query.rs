@@ -179,7 +179,7 @@ pub(crate) struct RangeQuery {
 
 /// The bytes that were read from the beginning of a range.
 pub(crate) struct RangeChunk {
-    pub(crate) pieces: Vec<Bytes>,
+    pub(crate) chunks: Vec<Bytes>,
     /// The unread part of the range.
     pub(crate) rest: Option<DeferredRange>,
 }

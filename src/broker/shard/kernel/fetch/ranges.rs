@@ -50,7 +50,7 @@ fn start(
         for read in reads {
             outcomes.push(read.await);
         }
-        waiting.answer(to, outcomes);
+        waiting.send_reply(to, outcomes);
     };
     core.reactor.spawn(finish).detach();
 }
@@ -82,7 +82,7 @@ async fn read(core: &Rc<Core>, query: RangeQuery) -> Result<RangeChunk, KafkaErr
         let batches = batches.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
         let batches = ReadBatches {
             size: batches.records.len(),
-            pieces: vec![batches.records],
+            chunks: vec![batches.records],
             rest: None,
             source: ReadSource::Remote,
             next_offset: batches.next_offset,
@@ -94,13 +94,13 @@ async fn read(core: &Rc<Core>, query: RangeQuery) -> Result<RangeChunk, KafkaErr
     }
     let key = BatchKey::first_of(&range);
     // The permit is held until the batches are trimmed to size.
-    let mut turn;
+    let mut permit;
     let batches = match key.and_then(|it| core.fetches.split_batches.take(it)) {
         Some(batch) => batch,
         None => {
             let mode = range.generation.map_or(DirectMode::Once, DirectMode::AsOf);
-            turn = log.cold_turn(&request).await;
-            let read = log.read_direct(request, mode, &mut turn).await;
+            permit = log.cold_permit(&request).await;
+            let read = log.read_direct(request, mode, &mut permit).await;
             read.map_err(|error| error.kafka_code())?.0
         }
     };
@@ -131,12 +131,12 @@ fn taken(
             ..*range
         };
         return Ok(RangeChunk {
-            pieces: Vec::new(),
+            chunks: Vec::new(),
             rest: Some(rest),
         });
     }
     let read = cut(batches, range, size_max);
-    count_bytes(core, source, &read.pieces);
+    count_bytes(core, source, &read.chunks);
     Ok(read)
 }
 
@@ -146,9 +146,9 @@ fn cut(batches: ReadBatches, range: &DeferredRange, size_max: usize) -> RangeChu
     let available = batches.size - range.skipped_size;
     let taken = available.min(size_max);
     let is_cut = taken < available;
-    let pieces = match is_cut || range.skipped_size > 0 || taken <= COPIED_SIZE_MAX {
-        true => vec![copied(&batches.pieces, range.skipped_size, taken)],
-        false => batches.pieces,
+    let chunks = match is_cut || range.skipped_size > 0 || taken <= COPIED_SIZE_MAX {
+        true => vec![copied(&batches.chunks, range.skipped_size, taken)],
+        false => batches.chunks,
     };
     let size = range.size - taken;
     let rest = match is_cut {
@@ -171,19 +171,19 @@ fn cut(batches: ReadBatches, range: &DeferredRange, size_max: usize) -> RangeChu
         },
     };
     RangeChunk {
-        pieces,
+        chunks,
         rest: (size > 0).then_some(rest),
     }
 }
 
-/// Copies the `size` bytes of `pieces` that follow the first `skipped_size`.
-pub(in crate::shard) fn copied(pieces: &[Bytes], mut skipped_size: usize, size: usize) -> Bytes {
+/// Copies the `size` bytes of `chunks` that follow the first `skipped_size`.
+pub(in crate::shard) fn copied(chunks: &[Bytes], mut skipped_size: usize, size: usize) -> Bytes {
     let mut copy = BytesMut::with_capacity(size);
-    for piece in pieces {
-        let skipped = skipped_size.min(piece.len());
+    for chunk in chunks {
+        let skipped = skipped_size.min(chunk.len());
         skipped_size -= skipped;
         let left = size - copy.len();
-        let part = &piece[skipped..];
+        let part = &chunk[skipped..];
         copy.extend_from_slice(&part[..part.len().min(left)]);
     }
     assert_eq!(copy.len(), size, "there are as many bytes as were measured");

@@ -7,7 +7,7 @@ use ringlog_base::protocol::messages::FetchRequest;
 use ringlog_base::protocol::messages::fetch_request::FetchTopic;
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::fetch_session::{
-    FINAL_EPOCH, FetchContext, FetchSession, INITIAL_EPOCH, PartitionAnswer,
+    FINAL_EPOCH, FetchContext, FetchSession, INITIAL_EPOCH, PartitionSummary,
 };
 
 use crate::shard::kernel::calls::ReplyTo;
@@ -43,12 +43,12 @@ impl Shard {
         principal: &str,
         api_version: i16,
         topics: &[FetchTopic],
-        answers: impl Iterator<Item = PartitionAnswer>,
+        responses: impl Iterator<Item = PartitionSummary>,
     ) -> i32 {
         let core = &self.core;
         let (now, random) = (core.reactor.now(), core.reactor.random());
         let mut sessions = core.fetches.sessions(is_follower).borrow_mut();
-        let id = sessions.open(now, random, principal, api_version, topics, answers);
+        let id = sessions.open(now, random, principal, api_version, topics, responses);
         if id == 0 && !is_follower {
             core.session_declined();
         }
@@ -103,5 +103,5 @@ fn give(
         .sessions(is_follower)
         .borrow_mut()
         .give_away(principal, id);
-    core.answer(to, session);
+    core.send_reply(to, session);
 }

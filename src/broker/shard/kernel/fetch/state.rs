@@ -97,7 +97,7 @@ impl Core {
 
     /// Like [`Core::wake_watchers`], when nothing but the high watermark has changed.
     pub(in crate::shard) fn deliver_to_watchers(&self, replica: &Replica) {
-        if !replica.is_leader() || self.broken.promise.is_some() {
+        if !replica.is_leader() || self.broken.guarantee.is_some() {
             return self.wake_watchers(replica);
         }
         replica.consumer_watches.deliver(self, Some(replica));

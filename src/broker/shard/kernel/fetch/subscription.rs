@@ -258,7 +258,7 @@ impl Subscription {
 impl Shard {
     /// Begins a request with the subscription `id` if that still applies, or else with a new one.
     pub(crate) fn subscribe(&self, id: Option<u64>, terms: SubscriptionTerms) -> Box<Subscription> {
-        self.core.note_work();
+        self.core.record_work();
         let now = self.core.reactor.recent();
         let kept = self.take_subscription(id).filter(|it| {
             it.terms == terms

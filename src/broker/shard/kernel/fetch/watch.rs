@@ -224,7 +224,7 @@ impl Watches {
             } else if is_awaited {
                 let fetch = watch.watcher_id;
                 core.peers
-                    .tell(inbox.shard, move |core| core.fetches.wake(fetch));
+                    .notify(inbox.shard, move |core| core.fetches.wake(fetch));
             }
             watch.from = delivery.map(|it| it.high_watermark);
             if let Some((replica, next_offset)) = source.zip(watch.from) {

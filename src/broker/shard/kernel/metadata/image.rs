@@ -77,16 +77,16 @@ impl Core {
         self.store_image(image);
         // Otherwise the sole writer starts with the next image, which pauses it.
         if !opened.has_newer_reserved_log {
-            self.features.tell(|it| it.image_changed(self));
+            self.features.notify(|it| it.image_changed(self));
         }
         self.assign_roles(mine);
-        self.features.tell(|it| it.leadership_gained(self));
+        self.features.notify(|it| it.leadership_gained(self));
         Ok(opened)
     }
 
     fn set_image(self: &Rc<Core>, image: Arc<MetadataImage>) {
         self.store_image(image);
-        self.features.tell(|it| it.image_changed(self));
+        self.features.notify(|it| it.image_changed(self));
     }
 
     fn store_image(&self, image: Arc<MetadataImage>) {
@@ -146,8 +146,8 @@ impl Core {
         // From here on requests see the new image.
         self.set_image(image);
         self.assign_roles(delta.partitions_changed.iter().copied());
-        self.features.tell(|it| it.image_applied(self, delta));
-        self.features.tell(|it| it.leadership_gained(self));
+        self.features.notify(|it| it.image_applied(self, delta));
+        self.features.notify(|it| it.leadership_gained(self));
         if !deleting.is_empty() {
             // Deletions flush, so the new roles and the redirection of clients come first.
             briefly(self, all_ended(deleting)).await;
@@ -189,7 +189,7 @@ impl Core {
         let settings = Arc::clone(&self.metadata.dynamic.borrow());
         self.configure_clock(settings.settings());
         self.metadata.published.publish(image, settings);
-        self.features.tell(|it| it.image_published());
+        self.features.notify(|it| it.image_published());
     }
 
     /// Deletes and reconfigures what a published image changes.
@@ -269,7 +269,7 @@ impl Core {
     fn apply_broker_configs(&self, image: &MetadataImage) {
         let (cluster, node) = image.broker_configs(self.config.node_id);
         let (dynamic, left_out) = self.metadata.dynamic.borrow().with(cluster, node);
-        if self.tells() {
+        if self.logs_changes() {
             for warning in dynamic.warnings_since(&self.metadata.dynamic.borrow()) {
                 logging::warn!("{warning}");
             }
@@ -278,7 +278,7 @@ impl Core {
             }
         }
         self.cleaner.configure(dynamic.settings());
-        self.features.tell(|it| it.configure(dynamic.settings()));
+        self.features.notify(|it| it.configure(dynamic.settings()));
         self.replication.set_rates(dynamic.replication_rates());
         let delay = dynamic.topic_defaults().file_delete_delay;
         for (_, directory) in self.opened_directories() {
@@ -289,7 +289,7 @@ impl Core {
 
     /// Returns whether this shard logs configuration changes. All shards apply them, but only one
     /// logs.
-    fn tells(&self) -> bool {
+    fn logs_changes(&self) -> bool {
         self.reactor.shard() == ShardId(0)
     }
 
@@ -308,7 +308,7 @@ impl Core {
                 (config.retention, config.retention_bytes) = (None, None);
                 config.is_reserved = true;
             }
-            if self.tells() {
+            if self.logs_changes() {
                 let topic = &topic.name;
                 for error in left_out.values() {
                     logging::warn!(%topic, %error, "ignoring a stored topic setting");
@@ -323,7 +323,7 @@ impl Core {
                 newly_compacted.push(&*topic.name);
             }
         }
-        if self.tells() {
+        if self.logs_changes() {
             log_compacted_topics(&newly_compacted, self.cleaner.is_enabled());
         }
     }
@@ -385,7 +385,7 @@ impl Core {
         let was_offline = self.replicas.forget_offline(&partition);
         let replica = self.replicas.remove(&partition);
         self.features
-            .tell(|it| it.leadership_lost(self, &partition));
+            .notify(|it| it.leadership_lost(self, &partition));
         let deleted = if let Some(replica) = replica {
             if self.topic_config(partition.topic_id).is_some() {
                 // It was reassigned, so producers must look for its leader.

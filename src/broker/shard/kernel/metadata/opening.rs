@@ -14,13 +14,13 @@ use ringlog_machines::partition::Event;
 use ringlog_runtime::io::{Notify, Permit, Semaphore, Task};
 use ringlog_settings::config::TopicConfig;
 use ringlog_storage::log::{
-    CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OnProgress, OpenError,
-    OpenLog, RecoveryReport,
+    CHECKPOINT_FILE, CorruptionReport, CoveragePoint, Log, LogDirectory, LogError, OnProgress,
+    OpenError, OpenLog, RecoveryReport,
 };
 
 use super::image::log_config;
 use super::log_work;
-use crate::shard::kernel::broken_promise::{self, BrokenPromise};
+use crate::shard::kernel::broken_guarantee::{self, BrokenGuarantee};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::directories::with_remedy;
 use crate::shard::kernel::error::ShardError;
@@ -87,7 +87,7 @@ impl Core {
         let replica = self.replicas.remove(&partition)?;
         self.hold_replica(partition);
         self.features
-            .tell(|it| it.leadership_lost(self, &partition));
+            .notify(|it| it.leadership_lost(self, &partition));
         replica.step(self, Event::Resign);
         replica.withdraw(self);
         replica.operation_ended().await;
@@ -106,7 +106,7 @@ impl Core {
         }
         self.release_replica(partition);
         self.assign_roles([partition]);
-        self.features.tell(|it| it.leadership_gained(self));
+        self.features.notify(|it| it.leadership_gained(self));
     }
 
     /// Opens partitions with one task for each directory, so that a hung disk delays no other.
@@ -136,11 +136,11 @@ impl Core {
         let turns = Semaphore::new(LOGS_OPENING_MAX);
         let mut opening = Vec::with_capacity(partitions.len());
         for &partition in partitions {
-            let turn = turns.acquire(1).await;
+            let permit = turns.acquire(1).await;
             let (core, image) = (Rc::clone(self), Arc::clone(image));
             opening.push(self.reactor.spawn(async move {
                 let opened = core
-                    .open_partition(&image, partition, Some(turn), Work::Recovery)
+                    .open_partition(&image, partition, Some(permit), Work::Recovery)
                     .await;
                 core.startup.update(|it| it.opened_count += 1);
                 opened
@@ -195,7 +195,7 @@ impl Core {
             self.not_opened(partition, &name, &error);
             return Ok(());
         }
-        broken_promise::at_open(self, &log).await;
+        broken_guarantee::at_open(self, &log).await;
         drop(permit);
         if !self.list_created(partition, is_empty).await {
             // The partition is offline even if this fails.
@@ -311,7 +311,7 @@ impl Core {
         let progressed = Rc::downgrade(self);
         Rc::new(move |_| {
             if let Some(core) = progressed.upgrade() {
-                core.note_progress(partition);
+                core.record_progress(partition);
             }
         })
     }
@@ -326,14 +326,14 @@ impl Core {
     }
 
     fn report_offline(&self, name: &TopicPartition, failure: &OpenError) {
-        if self.breaks(BrokenPromise::HidesDamage) {
+        if self.breaks(BrokenGuarantee::HidesDamage) {
             return;
         }
         let error = failure.error();
         if self.is_cluster() {
             logging::error!(partition = %name, %error,
                 "the replica is offline; it is rebuilt if another broker leads the partition");
-        } else if failure.can_be_cut() {
+        } else if failure.can_truncate() {
             logging::error!(partition = %name, %error,
                 "the partition is offline. If you have no backup, you can recover the records \
                  before the corrupt batch, but the log will lose all later records: stop the \
@@ -347,8 +347,8 @@ impl Core {
             LogError::Io { path, .. } => (path.join(CHECKPOINT_FILE), 0),
             _ => return,
         };
-        self.landmarks
-            .report(|| DamageReport::Offline { file, position });
+        self.coverage
+            .report(|| CorruptionReport::Offline { file, position });
     }
 
     /// Marks a partition offline because it has no log or its directory is offline.
@@ -359,7 +359,7 @@ impl Core {
         reason: &dyn std::fmt::Display,
     ) {
         logging::error!(partition = %name, %reason, "the partition is offline");
-        self.landmarks.reached(Landmark::PartitionOffline);
+        self.coverage.reached(CoveragePoint::PartitionOffline);
         self.replicas.mark_offline(partition);
         self.report_fault(partition, ReplicaFault::MayLackTail);
     }
@@ -408,7 +408,7 @@ fn start_opening(
                 if core.serves(&core.image(), partition) {
                     core.assign_roles([partition]);
                     if is_internal {
-                        core.features.tell(|it| it.leadership_gained(&core));
+                        core.features.notify(|it| it.leadership_gained(&core));
                     }
                 }
                 drop(unopened);
@@ -464,7 +464,7 @@ fn log_missing(partition: &TopicPartition, report: &RecoveryReport) {
             "{CHECKPOINT_FILE} is missing or unreadable; the log was recovered from its first \
              segment, so deleted records may reappear"
         );
-    } else if report.has_spoilt_slot {
+    } else if report.has_corrupt_slot {
         logging::warn!(
             %partition,
             "one of the two checkpoints in {CHECKPOINT_FILE} is unreadable because of corruption \

@@ -12,7 +12,7 @@ use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
 use super::opening::Opening;
 use super::producer_ids::ProducerIds;
 use super::published::Published;
-use crate::shard::kernel::broken_promise::BrokenPromise;
+use crate::shard::kernel::broken_guarantee::BrokenGuarantee;
 use crate::shard::kernel::core::{Core, Shard};
 
 pub(in crate::shard) struct MetadataState {
@@ -119,7 +119,7 @@ impl Shard {
 
     pub fn topic(&self, topic_id: TopicId) -> Option<TopicView> {
         let image = self.core.metadata.image.borrow();
-        let topic = match self.core.breaks(BrokenPromise::ServesUnknownIds) {
+        let topic = match self.core.breaks(BrokenGuarantee::ServesUnknownIds) {
             false => image.topic(topic_id)?,
             true => image.topic(topic_id).or_else(|| image.topics().next())?,
         };

@@ -176,7 +176,7 @@ impl Core {
     ) -> Result<(), Rejection> {
         // Not even a roll may touch a follower's log, which may be in the middle of a truncation.
         let rejection = if replica.is_leader() {
-            self.refusal(replica, &append)
+            self.append_rejection(replica, &append)
         } else {
             Some(NOT_LEADER)
         };
@@ -192,14 +192,14 @@ impl Core {
     }
 
     /// Returns why a batch cannot be appended now, if it cannot.
-    fn refusal(&self, replica: &Replica, append: &Append<'_>) -> Option<Rejection> {
+    fn append_rejection(&self, replica: &Replica, append: &Append<'_>) -> Option<Rejection> {
         let (log, header) = (replica.log(), append.batch.header);
         // `markers` decides which of them a reserved log takes.
         let is_marker = matches!(append.origin, Origin::Marker { .. });
         // The leader rejects batches for a log that is closed or has failed.
         let rejection = if replica.state.role.is_reserved.get() && !is_marker {
             Some(self.seams.sole_writer.rejection(self, replica))
-        } else if let Some(rejection) = self.cluster_refusal(replica, append) {
+        } else if let Some(rejection) = self.cluster_rejection(replica, append) {
             Some(rejection)
         } else if replica.is_draining.get() && append.origin.is_client() {
             Some(DRAINING)
@@ -219,10 +219,10 @@ impl Core {
         if self.follows_early_rejection(replica, header) {
             return rejection.or(Some(AFTER_REJECTED));
         }
-        let (known, refused) = (&log.state().producers, &replica.state.refused_producers);
+        let (known, rejected) = (&log.state().producers, &replica.state.rejected_producers);
         // A batch that skips its predecessor is not the producer's first.
         let is_first_rejected = rejection.is_some_and(|it| it != NEW_LEADER);
-        let has_gap = refused.has_gap(header.producer(), known, is_first_rejected);
+        let has_gap = rejected.has_gap(header.producer(), known, is_first_rejected);
         rejection.or(has_gap.then_some(AFTER_REJECTED))
     }
 
@@ -241,7 +241,7 @@ impl Core {
         rejections.has_gap(now, partition, &log.partition().topic, &producer, is_known)
     }
 
-    fn cluster_refusal(&self, replica: &Replica, append: &Append<'_>) -> Option<Rejection> {
+    fn cluster_rejection(&self, replica: &Replica, append: &Append<'_>) -> Option<Rejection> {
         let led_since = replica.state.role.led_since()?;
         let needs_isr = match append.origin {
             Origin::Client { acks, .. } => acks == Acks::All,

@@ -81,7 +81,7 @@ impl Cleaner {
     }
 
     /// Records a failure, and returns the time until the next attempt.
-    fn note_failure(&self, partition: TopicIdPartition, now: Monotonic) -> Duration {
+    fn record_failure(&self, partition: TopicIdPartition, now: Monotonic) -> Duration {
         let mut failures = self.failures.borrow_mut();
         let doubled = failures.get(&partition).map(|failure| 2 * failure.delay);
         let delay = doubled.unwrap_or(RETRY_DELAY_MIN).min(RETRY_DELAY_MAX);
@@ -189,7 +189,7 @@ async fn clean(core: &Core, replica: &Replica) -> Option<CleanReport> {
         Err(LogError::Closed | LogError::Failed { .. } | LogError::Full { .. }) => return None,
         Err(_) if !is_wanted() => return None,
         Err(error) => {
-            let retry_in_s = cleaner.note_failure(id, core.reactor.now()).as_secs();
+            let retry_in_s = cleaner.record_failure(id, core.reactor.now()).as_secs();
             core.metrics.count(Counter::CleanerFailures, 1);
             logging::error!(%partition, %error, retry_in_s,
                 "failed to compact the partition; it keeps its records, and other partitions are \

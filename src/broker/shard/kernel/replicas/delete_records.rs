@@ -8,7 +8,7 @@ use std::time::Duration;
 use ringlog_base::types::{KafkaErrorCode, Offset};
 
 use super::replica::Replica;
-use crate::shard::kernel::broken_promise::BrokenPromise;
+use crate::shard::kernel::broken_guarantee::BrokenGuarantee;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::error::ShardError;
@@ -58,7 +58,7 @@ pub(in crate::shard) fn start(
         for one in deleting {
             starts.push(one.await);
         }
-        answering.answer(to, starts);
+        answering.send_reply(to, starts);
     };
     core.reactor.spawn(finish).detach();
 }
@@ -79,10 +79,10 @@ async fn delete(
             .leader()
             .check_delete_records(item.before_offset, is_deletable)?
     };
-    if core.breaks(BrokenPromise::KeepsDeletedRecords) {
+    if core.breaks(BrokenGuarantee::KeepsDeletedRecords) {
         return Ok(before);
     }
-    if core.breaks(BrokenPromise::EndsByItself) {
+    if core.breaks(BrokenGuarantee::EndsByItself) {
         core.fail(ShardError::Metadata("injected failure".to_owned()));
     }
     let began = core.reactor.now();

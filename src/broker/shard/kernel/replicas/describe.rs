@@ -107,7 +107,7 @@ pub(in crate::shard) fn log_sizes(
             remote,
         });
     }
-    core.answer(to, sizes);
+    core.send_reply(to, sizes);
 }
 
 pub(in crate::shard) fn producers(
@@ -121,5 +121,5 @@ pub(in crate::shard) fn producers(
         Ok(state.producers.iter().cloned().collect())
     });
     let described = described.collect();
-    core.answer(to, described);
+    core.send_reply(to, described);
 }

@@ -2,7 +2,7 @@
 //! were too large or corrupt, or the partition did not exist yet, was closed or led elsewhere.
 //!
 //! If such a batch was its producer's first, the leader must not accept the following ones, for the
-//! reason in [`super::refused_producers`]. Any shard can reject a batch, so all share this state.
+//! reason in [`super::rejected_producers`]. Any shard can reject a batch, so all share this state.
 //!
 //! # Non-obvious
 //! - A rejection is recorded before the connection's next batch goes to its owner, or on that
@@ -17,7 +17,7 @@ use std::time::Duration;
 use ringlog_base::batch::{BatchHeader, Producer};
 use ringlog_base::types::{KafkaErrorCode, Monotonic, PartitionIndex, TopicId, TopicIdPartition};
 
-use super::refused_producers::is_behind;
+use super::rejected_producers::comes_after;
 use crate::shard::kernel::core::{Core, Shard};
 
 /// A node remembers at most the product of these. A full bucket forgets its oldest batch.
@@ -90,7 +90,7 @@ impl EarlyRejections {
         let mut batches = bucket.unexpired(now);
         let is_same = |it: &Rejected| it.is_from(&producer, partition) && it.topic == topic;
         if let Some(index) = batches.iter().position(is_same) {
-            if is_behind(&batches[index].producer, &producer) {
+            if comes_after(&batches[index].producer, &producer) {
                 return;
             }
             batches.remove(index);
@@ -129,7 +129,7 @@ impl EarlyRejections {
             |it: &Rejected| it.is_from(producer, partition.partition) && topics.contains(&it.topic);
         let bucket = self.bucket(producer, partition.partition);
         let mut batches = bucket.unexpired(now);
-        let is_earlier = |it: &Rejected| is_same(it) && is_behind(&it.producer, producer);
+        let is_earlier = |it: &Rejected| is_same(it) && comes_after(&it.producer, producer);
         if !is_known && batches.iter().any(is_earlier) {
             return true;
         }

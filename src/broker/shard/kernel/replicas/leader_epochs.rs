@@ -38,5 +38,5 @@ pub(in crate::shard) fn start(
         let epochs = with_remote.as_ref().unwrap_or(&state.epochs);
         Ok(epochs.end_offset_for(epoch, state.log_end_offset))
     });
-    core.answer(to, ends.collect());
+    core.send_reply(to, ends.collect());
 }

@@ -7,7 +7,7 @@ use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp};
 use ringlog_machines::partition::{OffsetPlan, OffsetSpec};
 use ringlog_storage::log::{Log, TimestampOffset};
 
-use crate::shard::kernel::broken_promise::BrokenPromise;
+use crate::shard::kernel::broken_guarantee::BrokenGuarantee;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
@@ -53,7 +53,7 @@ pub(in crate::shard) fn start(
             };
             listed.push(one.unwrap_or_else(ListedOffset::failed));
         }
-        listing.answer(to, listed);
+        listing.send_reply(to, listed);
     };
     core.reactor.spawn(list).detach();
 }
@@ -73,7 +73,7 @@ impl ListOffsetsItem {
 async fn list_one(core: &Rc<Core>, item: &ListOffsetsItem) -> Result<ListedOffset, KafkaErrorCode> {
     let replica = core.serving(&item.partition)?;
     let log = replica.log();
-    let answer = {
+    let response = {
         let leader = replica.leader();
         leader.check_leadership(item.current_leader_epoch)?;
         leader.plan_list_offset(item.spec, item.isolation, &log.state())?
@@ -81,12 +81,12 @@ async fn list_one(core: &Rc<Core>, item: &ListOffsetsItem) -> Result<ListedOffse
     if let Some(wanted) = item.in_history().filter(|_| replica.has_history()) {
         return replica.history().offset(core, &replica, wanted).await;
     }
-    let (search, end, not_found) = match answer {
+    let (search, end, not_found) = match response {
         OffsetPlan::Known {
             offset,
             leader_epoch,
         } => {
-            let is_old = core.breaks_one_in(BrokenPromise::TellsOldEnds, 2);
+            let is_old = core.breaks_one_in(BrokenGuarantee::TellsOldEnds, 2);
             return Ok(ListedOffset {
                 offset: offset - i64::from(is_old && offset > 0),
                 leader_epoch,

@@ -47,7 +47,7 @@ struct MarkerCall(Cell<Option<ReplyTo<Result<(), KafkaErrorCode>>>>);
 impl MarkerCall {
     fn respond(&self, core: &Core, outcome: Result<(), KafkaErrorCode>) {
         let to = self.0.take().expect("a marker completes once");
-        core.answer(to, outcome);
+        core.send_reply(to, outcome);
     }
 }
 
@@ -68,7 +68,7 @@ pub(in crate::shard) fn start(
 ) {
     let replica = match core.serving(&partition) {
         Ok(replica) => replica,
-        Err(error) => return core.answer(to, Err(error)),
+        Err(error) => return core.send_reply(to, Err(error)),
     };
     if &*replica.log().partition().topic == GROUP_METADATA_TOPIC {
         return (core.seams.offsets_marker)(core, to, partition, marker);

@@ -22,7 +22,7 @@ pub(in crate::shard) mod produce_entry;
 mod produce_limits;
 pub(in crate::shard) mod producer_budget;
 pub(in crate::shard) mod producer_expiry;
-mod refused_producers;
+mod rejected_producers;
 pub(in crate::shard) mod replica;
 pub(in crate::shard) mod retention;
 pub(in crate::shard) mod role;

@@ -69,7 +69,7 @@ async fn copy(
         }
         job.is_cancelled.get() || source.is_closed() || !is_open || is_stopping(core)
     };
-    let turn = async { Some(core.replicas.moves.copying.acquire(1).await) };
+    let permit = async { Some(core.replicas.moves.copying.acquire(1).await) };
     let ended = async {
         while !is_over() {
             let changed = job.changed.notified();
@@ -77,7 +77,7 @@ async fn copy(
         }
         None
     };
-    let _turn = future::or(turn, ended).await;
+    let _permit = future::or(permit, ended).await;
     while !is_over() {
         let Some(chunk) = read_throttled(core, job, future).await? else {
             continue;

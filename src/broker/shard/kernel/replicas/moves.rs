@@ -212,7 +212,7 @@ pub(in crate::shard) fn start(
         for altered in altering {
             results.push(altered.await.err().unwrap_or(KafkaErrorCode::NONE));
         }
-        answering.answer(to, results);
+        answering.send_reply(to, results);
     };
     core.reactor.spawn(finish).detach();
 }
@@ -302,5 +302,5 @@ pub(in crate::shard) fn describe(core: &Core, to: ReplyTo<Vec<(TopicIdPartition,
         Some((it.partition, progress))
     };
     let running = core.replicas.moves.running.borrow().clone();
-    core.answer(to, running.values().filter_map(describe).collect());
+    core.send_reply(to, running.values().filter_map(describe).collect());
 }

@@ -176,7 +176,7 @@ impl ProduceCall {
         clock.set_owner(core.reactor.shard(), self.follower.get());
         clock.set_log_dir(self.log_dir.get());
         let to = self.to.take().expect("a call has one reply");
-        core.answer(to, Produced { entries, clock });
+        core.send_reply(to, Produced { entries, clock });
     }
 
     fn lap(&self, core: &Core, stage: Stage) {
@@ -410,7 +410,7 @@ pub(in crate::shard) async fn step_progressed(core: Rc<Core>) {
         }
         for partition in progressed.drain(..) {
             if let Some(replica) = core.replica(&partition) {
-                replica.is_noted.set(false);
+                replica.is_recorded.set(false);
                 replica.log_progressed(&core);
             }
         }

@@ -69,7 +69,7 @@ impl Shard {
         if usage.request_count >= SURVEY_REQUEST_COUNT && now >= usage.next_survey_at {
             (usage.request_count, usage.next_survey_at) = (0, now + SURVEY_INTERVAL);
             for shard in core.shard_ids() {
-                core.peers.tell(shard, |core| _ = measure(core));
+                core.peers.notify(shard, |core| _ = measure(core));
             }
         }
         if usage.size <= limit || !is_heavy_creator() {

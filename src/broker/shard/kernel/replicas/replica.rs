@@ -23,10 +23,10 @@ use super::append::{Append, BatchRef, Completion, Origin};
 use super::blocked_retention::BlockedRetention;
 use super::enlistment::Gate;
 use super::follower_write::FollowerWrite;
-use super::refused_producers::RefusedProducers;
+use super::rejected_producers::RejectedProducers;
 use super::role::Role;
 use super::tickets::Tickets;
-use crate::shard::kernel::broken_promise;
+use crate::shard::kernel::broken_guarantee;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::fetch::delivery::FetchedDeliveries;
 use crate::shard::kernel::fetch::query::{PartitionQuery, PartitionRead};
@@ -66,12 +66,12 @@ pub(in crate::shard) struct ReplicaState {
     /// Rejects all requests while the replica does not lead.
     pub(super) leader: RefCell<Leader>,
     pub(in crate::shard) role: Role,
-    pub(in crate::shard) refused_producers: RefusedProducers,
+    pub(in crate::shard) rejected_producers: RejectedProducers,
     /// When the state machine is due for [`Event::Timer`].
     timer: Cell<Option<Monotonic>>,
     /// The log start offset at the last round of retention. No segment at or after it is deleted
     /// until the directory's checkpoint file has a start offset that covers the segment.
-    pub(in crate::shard) noted_start: Cell<Offset>,
+    pub(in crate::shard) recorded_start: Cell<Offset>,
     pub(super) blocked_retention: BlockedRetention,
     pub(in crate::shard) fetched_deliveries: FetchedDeliveries,
     pub(in crate::shard) has_history: Cell<bool>,
@@ -99,7 +99,7 @@ pub(in crate::shard) struct Replica {
     /// The follower whose fetch the leader is counting at this moment.
     pub(super) fetching_follower: Cell<Option<NodeId>>,
     /// Whether the replica is in the shard's list of logs that have made progress.
-    pub(in crate::shard) is_noted: Cell<bool>,
+    pub(in crate::shard) is_recorded: Cell<bool>,
     /// A retention step is running, possibly from an earlier round.
     pub(in crate::shard) is_in_retention: Cell<bool>,
     /// It rejects the batches of clients, because it is about to close.
@@ -126,9 +126,9 @@ impl Replica {
             log_dir: core.log_dir_index(log.directory()),
             leader: RefCell::new(leader),
             role: Role::new(policy(config)),
-            refused_producers: RefusedProducers::default(),
+            rejected_producers: RejectedProducers::default(),
             timer: Cell::new(None),
-            noted_start: Cell::new(0),
+            recorded_start: Cell::new(0),
             blocked_retention: BlockedRetention::default(),
             fetched_deliveries: FetchedDeliveries::default(),
             has_history: Cell::new(false),
@@ -153,7 +153,7 @@ impl Replica {
             recipients: RefCell::default(),
             transaction_gate: RefCell::default(),
             fetching_follower: Cell::new(None),
-            is_noted: Cell::new(false),
+            is_recorded: Cell::new(false),
             is_in_retention: Cell::new(false),
             is_draining: Cell::new(false),
             traffic: Rc::new(traffic),
@@ -259,9 +259,9 @@ impl Replica {
         let mut summary = summary(batch.header);
         // The broker's own batches have no sequence. The log updates their producer's state.
         summary.producer = summary.producer.filter(|_| origin.is_client());
-        if core.broken.promise.is_some()
+        if core.broken.guarantee.is_some()
             && origin.is_client()
-            && let Some(outcome) = broken_promise::at_produce(core, &self.log, &mut summary)
+            && let Some(outcome) = broken_guarantee::at_produce(core, &self.log, &mut summary)
         {
             return completion.complete(core, slot, outcome);
         }
@@ -452,8 +452,8 @@ impl Replica {
                 ticket,
                 mut outcome,
             } => {
-                if core.broken.promise.is_some() {
-                    broken_promise::at_acknowledgement(core, &mut outcome);
+                if core.broken.guarantee.is_some() {
+                    broken_guarantee::at_acknowledgement(core, &mut outcome);
                 }
                 if self.has_history() && outcome.log_start_offset > 0 {
                     outcome.log_start_offset = self.readable_start().unwrap_or(-1);

@@ -74,11 +74,11 @@ pub(in crate::shard) async fn apply(core: &Rc<Core>, directory: usize) -> usize 
     let turns = Semaphore::new(LOGS_AT_ONCE_MAX);
     let mut applying = Vec::new();
     for replica in replicas(core, directory) {
-        let turn = turns.acquire(1).await;
+        let permit = turns.acquire(1).await;
         let owner = Rc::clone(core);
         applying.push(core.reactor.spawn(async move {
             let moved = apply_to(&owner, &replica).await;
-            drop(turn);
+            drop(permit);
             moved.then_some(replica)
         }));
     }
@@ -96,7 +96,7 @@ async fn apply_to(core: &Rc<Core>, replica: &Rc<Replica>) -> bool {
     let step = expire(Rc::clone(core), Rc::clone(replica));
     run_step(&core.reactor, replica, step).await;
     let start = replica.log().state().log_start_offset;
-    replica.state.noted_start.replace(start) < start
+    replica.state.recorded_start.replace(start) < start
 }
 
 async fn expire(core: Rc<Core>, replica: Rc<Replica>) -> Result<(), LogError> {
@@ -117,7 +117,7 @@ async fn expire(core: Rc<Core>, replica: Rc<Replica>) -> Result<(), LogError> {
 pub(in crate::shard) async fn drop_old_segments(core: &Core, directory: usize) {
     for replica in replicas(core, directory) {
         // The start offset may have advanced since, but the directory's file does not have it yet.
-        let noted_start = replica.state.noted_start.get();
+        let noted_start = replica.state.recorded_start.get();
         let log = replica.log().clone();
         let step = async move {
             log.drop_old_segments(noted_start).await?;

@@ -300,7 +300,7 @@ impl Replica {
     fn resign(&self, core: &Core) {
         if self.is_leader() {
             core.features
-                .tell(|it| it.leadership_lost(core, &self.partition()));
+                .notify(|it| it.leadership_lost(core, &self.partition()));
             self.step(core, Event::Resign);
             let follower = Follower::new(self.high_watermark());
             self.state.role.follower.set(Some(follower));
@@ -421,7 +421,7 @@ impl Replica {
             .follower()
             .is_some_and(|it| it.source.is_none());
         if is_idle && self.take_role(core) {
-            core.features.tell(|it| it.leadership_gained(core));
+            core.features.notify(|it| it.leadership_gained(core));
         }
     }
 
@@ -447,8 +447,11 @@ impl Replica {
         followers.any(|it| it.node_id == follower_id && it.is_in_sync)
     }
 
-    pub(in crate::shard) fn tell_high_watermark(&self, node_id: NodeId) -> bool {
-        self.state.leader.borrow_mut().tell_high_watermark(node_id)
+    pub(in crate::shard) fn notify_high_watermark(&self, node_id: NodeId) -> bool {
+        self.state
+            .leader
+            .borrow_mut()
+            .notify_high_watermark(node_id)
     }
 
     /// On a leader: returns the followers to compare if a commit has waited since the last call.

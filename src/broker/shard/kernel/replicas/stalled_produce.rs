@@ -47,7 +47,7 @@ fn start(core: &Rc<Core>, to: ReplyTo<Vec<bool>>, batches: Vec<SentBatch>) {
         let replica = core.replica(&batch.partition);
         replica.is_some_and(|it| declare_if_hung(&it, batch.sent_at))
     });
-    core.answer(to, declared.collect());
+    core.send_reply(to, declared.collect());
 }
 
 fn declare_if_hung(replica: &Replica, sent_at: Monotonic) -> bool {

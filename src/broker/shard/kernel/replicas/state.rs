@@ -90,7 +90,7 @@ impl Replicas {
             }
             assert!(!self.is_offline(&partition), "an open replica is online");
             assert!(
-                !replica.is_noted.get() || progressed.contains(&partition),
+                !replica.is_recorded.get() || progressed.contains(&partition),
                 "a log's progress reaches its leader"
             );
             if let Some(at) = replica.timer() {
@@ -227,7 +227,7 @@ impl Core {
         &self,
         partition: &TopicIdPartition,
     ) -> Result<Rc<Replica>, KafkaErrorCode> {
-        self.note_work();
+        self.record_work();
         self.replica(partition).ok_or_else(|| {
             if self.replicas.offline.borrow().contains(partition) {
                 KafkaErrorCode::KAFKA_STORAGE_ERROR
@@ -242,10 +242,10 @@ impl Core {
 
     /// Called from the log's task. Queues the partition, so that the shard's task steps its state
     /// machine.
-    pub(in crate::shard) fn note_progress(&self, partition: TopicIdPartition) {
+    pub(in crate::shard) fn record_progress(&self, partition: TopicIdPartition) {
         if self
             .replica(&partition)
-            .is_some_and(|replica| !replica.is_noted.replace(true))
+            .is_some_and(|replica| !replica.is_recorded.replace(true))
         {
             self.replicas.progressed.borrow_mut().push(partition);
             self.replicas.progress.notify_all();

@@ -72,7 +72,7 @@ impl TransactionalWrite for TransactionalBatch {
         // Remembers the batch, so that its successors cannot be appended before it.
         replica
             .state
-            .refused_producers
+            .rejected_producers
             .has_gap(producer, &replica.log().state().producers, true);
         self.call.reject(core, self.slot, error);
     }

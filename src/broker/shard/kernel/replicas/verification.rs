@@ -217,7 +217,7 @@ impl Scan {
         let call = move |core: &Rc<Core>, to: ReplyTo<Reply>| {
             // The log could move before a task starts, but not once the task refers to it.
             let (log, owner) = (find_log(core, index, partition), Rc::clone(core));
-            let stepping = async move { owner.answer(to, step(log, cursor, pace).await) };
+            let stepping = async move { owner.send_reply(to, step(log, cursor, pace).await) };
             let stepping = core.working(Work::Verification, stepping);
             core.reactor.spawn_background(stepping).detach();
         };

@@ -89,7 +89,7 @@ impl Core {
         if let Some(state) = self.image().partition(of) {
             let ids = [self.config.node_id, delay.first, delay.last];
             let members = ids.map(|id| (id, state.directory_of(id)));
-            self.features.tell(|it| it.commit_delayed(self, members));
+            self.features.notify(|it| it.commit_delayed(self, members));
         }
     }
 
@@ -115,7 +115,7 @@ impl Core {
         let is_isolated = condition.is_isolated;
         if replication.condition.replace(condition).is_isolated != is_isolated {
             replicas.iter().for_each(|it| it.isolation_changed(self));
-            self.features.tell(|it| it.redirect_clients(self));
+            self.features.notify(|it| it.redirect_clients(self));
         }
         let (now, image) = (self.reactor.now(), self.image());
         let silence_max = replication.silence_max();

@@ -12,7 +12,7 @@ impl Core {
     /// Gives one replica its role, and loads its coordinator if it has become a leader.
     pub(in crate::shard) fn assign_role(self: &Rc<Core>, replica: &Rc<Replica>) {
         if replica.take_role(self) {
-            self.features.tell(|it| it.leadership_gained(self));
+            self.features.notify(|it| it.leadership_gained(self));
         }
     }
 

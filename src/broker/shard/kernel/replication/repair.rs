@@ -35,7 +35,7 @@ pub(super) struct Repairs {
     /// Replicas with a copy in quarantine that goes when they are in sync.
     rebuilding: Partitions,
     /// Unusable replicas for which the log already says that they are not rebuilt.
-    told: Partitions,
+    logged: Partitions,
     added: Notify,
     reported: Notify,
     /// Held while files are moved.
@@ -49,7 +49,7 @@ impl Default for Repairs {
             incomplete: RefCell::default(),
             unusable: RefCell::default(),
             rebuilding: RefCell::default(),
-            told: RefCell::default(),
+            logged: RefCell::default(),
             added: Notify::new(),
             reported: Notify::new(),
             moving: Semaphore::new(1),
@@ -67,7 +67,7 @@ impl Repairs {
             &self.incomplete,
             &self.unusable,
             &self.rebuilding,
-            &self.told,
+            &self.logged,
         ]
     }
 
@@ -309,7 +309,7 @@ async fn rebuild(core: &Rc<Core>, partition: TopicIdPartition) {
         return;
     }
     if image.partition_extra(partition).has_unclean_history {
-        if repairs.told.borrow_mut().insert(partition) {
+        if repairs.logged.borrow_mut().insert(partition) {
             logging::error!(partition = %name, directory = %directory.path().display(),
                 "the corrupt replica is not rebuilt, because its leader was elected uncleanly and \
                  may lack some of its records. To rebuild it anyway, stop this broker and move the \

@@ -24,7 +24,7 @@ const FETCH_VERSION: i16 = 15;
 const TEST_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The requests of a link's test. They grow as TCP's window does, and each exceeds a jumbo frame.
-const PIECE_SIZES: [usize; 4] = [16 << 10, 48 << 10, 64 << 10, 128 << 10];
+const CHUNK_SIZES: [usize; 4] = [16 << 10, 48 << 10, 64 << 10, 128 << 10];
 
 /// The round trips that a link's test may need with any bandwidth. It begins with a ping, and each
 /// piece can take two or three while TCP's window grows.
@@ -100,7 +100,7 @@ impl TestCall {
     ) -> Result<Option<Duration>, BrokerCallError> {
         let began = reactor.now();
         let mut sent_size = 0;
-        for size in PIECE_SIZES {
+        for size in CHUNK_SIZES {
             let response = self.send(connection, SpeedTest::Link, size).await?;
             if response.is_none() {
                 return Ok(None);
@@ -141,12 +141,12 @@ impl Core {
     fn test_disk(self: &Rc<Core>, id: DirectoryId, to: ReplyTo<Option<Duration>>) {
         let mut directories = self.online_directories().into_iter();
         let Some((_, directory)) = directories.find(|it| it.0 == id) else {
-            return self.answer(to, None);
+            return self.send_reply(to, None);
         };
         let mut all = self.replication.speed_tests.disk_waiters.borrow_mut();
         let waiters = all.entry(id).or_default();
         if waiters.len() >= DISK_WAITERS_MAX {
-            return self.answer(to, None);
+            return self.send_reply(to, None);
         }
         waiters.push(to);
         if waiters.len() > 1 {
@@ -159,7 +159,7 @@ impl Core {
             let time = has_written.then(|| core.reactor.now().since(began));
             let waiters = &core.replication.speed_tests.disk_waiters;
             let waiters = waiters.borrow_mut().remove(&id).unwrap_or_default();
-            waiters.into_iter().for_each(|to| core.answer(to, time));
+            waiters.into_iter().for_each(|to| core.send_reply(to, time));
         };
         self.reactor.spawn(testing).detach();
     }

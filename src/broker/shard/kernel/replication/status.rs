@@ -85,7 +85,7 @@ impl Core {
             partitions,
             |it| *it,
             |core, to, owned| {
-                core.answer(to, owned.into_iter().map(|it| core.log_end(it)).collect())
+                core.send_reply(to, owned.into_iter().map(|it| core.log_end(it)).collect())
             },
         );
         asked.await.into_iter().flatten().flatten().collect()

@@ -381,7 +381,7 @@ impl PartitionCopy {
             Err(ReplicateError::Changed) => return Err(busy()),
             Err(error) => return Err(Setback::retry(error)),
         }
-        core.note_work();
+        core.record_work();
         replica.outgoing_lanes.wake();
         replica
             .traffic

@@ -122,7 +122,7 @@ async fn last_batch(replica: &Replica, end: Offset) -> Result<Option<BatchHeader
         end_bound: end,
     };
     let read = replica.log().read_cold(request).await?;
-    Ok(BatchHeader::parse(&read.pieces.concat()).ok())
+    Ok(BatchHeader::parse(&read.chunks.concat()).ok())
 }
 
 /// Release 0.4.0 forgets the source's producers only at a control batch, which takes an offset.

@@ -17,7 +17,7 @@ fn prepared(sim: &Simulation) -> Result<(), ShardError> {
 
 /// A deleted topic, a segment that retention has dropped, and one that is in use: 12 MiB each.
 #[test]
-fn what_was_deleted_is_no_reason_to_refuse_a_start() {
+fn what_was_deleted_is_no_reason_to_reject_a_start() {
     let sim = Simulation::new(SimOptions::with_seed(1));
     prepared(&sim).unwrap();
     let files = [

@@ -52,7 +52,7 @@ impl TakeOverError {
 }
 
 /// Returns the error that explains a rejected import to the operator.
-pub(in crate::shard) fn refusal(path: &Path, what: &str) -> ShardError {
+pub(in crate::shard) fn rejection(path: &Path, what: &str) -> ShardError {
     ShardError::directory(
         path,
         format!(

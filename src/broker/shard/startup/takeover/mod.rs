@@ -25,6 +25,6 @@ mod steps;
 mod take_over;
 mod trust;
 
-pub(super) use error::{TakeOverError, refusal};
+pub(super) use error::{TakeOverError, rejection};
 pub(super) use steps::KAFKAS_META_PROPERTIES;
 pub(super) use take_over::{finish, take_over};

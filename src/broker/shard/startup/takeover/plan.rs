@@ -50,7 +50,7 @@ pub(super) struct Plan {
     pub(super) topic_count: usize,
 }
 
-fn refuse<T>(what: impl Into<String>) -> Result<T, TakeOverError> {
+fn reject<T>(what: impl Into<String>) -> Result<T, TakeOverError> {
     Err(TakeOverError::Refused(what.into()))
 }
 
@@ -62,7 +62,7 @@ pub(super) async fn make(
 ) -> Result<Plan, TakeOverError> {
     let disk = reactor.disk();
     if config.log_dirs.len() > 1 {
-        return refuse(
+        return reject(
             "log.dirs lists several directories, but an import requires exactly one; list only \
              this directory, and add the others after the import",
         );
@@ -76,7 +76,7 @@ pub(super) async fn make(
     let image = translate(&kraft, config.node_id, properties.directory_id)?;
     check_configs(config, &image)?;
     if image.acls().count() > 0 && config.authorizer().is_none() {
-        return refuse(
+        return reject(
             "it has ACLs, which this broker would not enforce; set authorizer.class.name=\
              org.apache.kafka.metadata.authorizer.StandardAuthorizer, or remove them with \
              kafka-acls, shut Kafka down cleanly and retry",
@@ -109,13 +109,13 @@ pub(super) async fn read_identity(
 
 fn check_identity(config: &BrokerConfig, of: &MetaProperties) -> Result<(), TakeOverError> {
     if of.node_id != config.node_id {
-        return refuse(format!(
+        return reject(format!(
             "it belongs to node {}, but node.id is {}; correct node.id",
             of.node_id, config.node_id
         ));
     }
     match &config.cluster_id {
-        Some(wanted) if *wanted != of.cluster_id => refuse(format!(
+        Some(wanted) if *wanted != of.cluster_id => reject(format!(
             "it belongs to cluster {}, but cluster.id is {wanted}; correct cluster.id",
             of.cluster_id
         )),
@@ -127,20 +127,20 @@ fn check_identity(config: &BrokerConfig, of: &MetaProperties) -> Result<(), Take
 fn check_entries(entries: &[DirEntry]) -> Result<(), TakeOverError> {
     let has = |name: &str| entries.iter().any(|entry| entry.name == name);
     if !has(CLEAN_SHUTDOWN_MARKER) {
-        return refuse(format!(
+        return reject(format!(
             "Kafka was not shut down cleanly ({CLEAN_SHUTDOWN_MARKER} is missing); start Kafka on \
              this directory and shut it down cleanly"
         ));
     }
     if !has(METADATA_LOG) {
-        return refuse(format!(
+        return reject(format!(
             "it has no metadata log ({METADATA_LOG}); only a Kafka node in combined broker and \
              controller mode, without metadata.log.dir, can be imported"
         ));
     }
     for name in [KAFKAS_METADATA_LOG, KAFKAS_META_PROPERTIES] {
         if has(name) {
-            return refuse(format!(
+            return reject(format!(
                 "{name} is left over from an earlier import; move it out of the log directory"
             ));
         }
@@ -164,7 +164,7 @@ async fn check_places(disk: &Disk, path: &Path, entries: &[DirEntry]) -> Result<
         }
         // A symbolic link does not count as a directory here, and a partition must not be one.
         if (*is_dir || name == METADATA_LOG) && device_of(&path.join(name)).await? != own {
-            return refuse(format!(
+            return reject(format!(
                 "{name} is on another file system; move it into the log directory itself"
             ));
         }
@@ -183,7 +183,7 @@ fn check_directories(entries: &[DirEntry], image: &MetadataImage) -> Result<(), 
         if is_expected || name.ends_with(DELETED_SUFFIX) {
             continue;
         }
-        return refuse(format!(
+        return reject(format!(
             "the directory {name} is not in its metadata, or is part of an unfinished move between \
              log directories; if it is not needed, move it out of the log directory"
         ));
@@ -213,7 +213,7 @@ fn check_configs(config: &BrokerConfig, image: &MetadataImage) -> Result<(), Tak
             continue;
         };
         if is_tiered(values) {
-            return refuse(format!(
+            return reject(format!(
                 "topic {} has remote.storage.enable=true, and Ringlog cannot read the remote data \
                  of Kafka's plugins; copy the topic with a client, or give up its remote data by \
                  setting remote.storage.enable=false and remote.log.delete.on.disable=true with \
@@ -222,7 +222,7 @@ fn check_configs(config: &BrokerConfig, image: &MetadataImage) -> Result<(), Tak
             ));
         }
         if let Err(error) = TopicConfig::resolve(&config.settings, values) {
-            return refuse(format!(
+            return reject(format!(
                 "topic {} has a setting that cannot be imported: {error}; change or remove it with \
                  kafka-configs, shut Kafka down cleanly and retry",
                 topic.name
@@ -248,13 +248,13 @@ async fn examine_logs(
             .iter()
             .any(|entry| entry.is_dir && entry.name == name)
         {
-            return refuse(format!(
+            return reject(format!(
                 "partition {name} is in its metadata but not in this directory; if Kafka had \
                  several log.dirs, move all partitions into this one with kafka-reassign-partitions"
             ));
         }
         let Some(&recovery_point) = recovery_points.get(&partition) else {
-            return refuse(format!(
+            return reject(format!(
                 "partition {name} is not in {RECOVERY_POINTS}; start Kafka on this directory and \
                  shut it down cleanly"
             ));

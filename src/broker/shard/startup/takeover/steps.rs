@@ -56,7 +56,7 @@ pub(super) async fn prepare(
     let options = DirectoryOptions::new(aside, TailBudget::new(0));
     let directory = LogDirectory::open(reactor, options).await?;
     let written = write_metadata(reactor, &directory, plan).await;
-    directory.failure_noted().await;
+    directory.failure_recorded().await;
     written.map_err(|error| TakeOverError::Disk(error.to_string()))?;
     directory.stop().await?;
     sync(&disk, directory.path()).await

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use ringlog_runtime::io::Reactor;
-use ringlog_storage::log::{check_failed_flush, note_failed_flush};
+use ringlog_storage::log::{check_failed_flush, record_failed_flush};
 
 use super::TakeOverError;
 use super::steps::{ASIDE, KAFKAS_METADATA_LOG, METADATA_LOG};
@@ -32,6 +32,6 @@ pub(super) async fn note(reactor: &Reactor, path: &Path, outcome: &Result<(), Ta
     };
     let disk = reactor.disk();
     if let Ok(facts) = disk.facts(path).await {
-        note_failed_flush(&disk, path, &facts).await;
+        record_failed_flush(&disk, path, &facts).await;
     }
 }

@@ -28,12 +28,12 @@ fn a_poll_names_what_has_changed() {
     let mut session = Session::default();
     let first = [wanted(1, 0, 5), wanted(1, 1, 6), wanted(1, 2, 7)];
     assert_eq!(asked(&mut session, &first), (0, 0, vec![0, 1, 2], vec![]));
-    session.answered(9);
+    session.record_response(9);
     assert_eq!(asked(&mut session, &first), (9, 1, vec![], vec![]));
-    session.answered(9);
+    session.record_response(9);
     let moved = [wanted(1, 0, 5), wanted(1, 2, 8), wanted(1, 3, 0)];
     assert_eq!(asked(&mut session, &moved), (9, 2, vec![1, 2], vec![1]));
-    session.answered(9);
+    session.record_response(9);
     // A recreated topic: the old ID is forgotten, and the new one is listed.
     let anew = [wanted(2, 0, 5), wanted(1, 2, 8), wanted(1, 3, 0)];
     let plan = session.plan(VERSION, true, &anew);
@@ -48,7 +48,7 @@ fn a_session_is_ended_by_its_id_and_only_where_there_is_one() {
     assert_eq!(session.end(), None);
     let all = [wanted(1, 0, 5)];
     asked(&mut session, &all);
-    session.answered(9);
+    session.record_response(9);
     let end = session.end().unwrap();
     assert_eq!((end.session_id, end.session_epoch), (9, -1));
     assert!(end.named.is_empty() && end.forgotten.is_empty());
@@ -64,7 +64,7 @@ fn without_a_session_every_poll_names_all_and_asks_for_one() {
     let all = [wanted(1, 0, 5), wanted(1, 1, 6)];
     for _ in 0..3 {
         assert_eq!(asked(&mut session, &all), (0, 0, vec![0, 1], vec![]));
-        session.answered(0);
+        session.record_response(0);
     }
     // Brokers from before there were sessions are not asked for one.
     let plan = session.plan(6, false, &all);
@@ -72,12 +72,12 @@ fn without_a_session_every_poll_names_all_and_asks_for_one() {
 }
 
 #[test]
-fn a_session_that_is_refused_or_lost_is_opened_anew() {
+fn a_session_that_is_rejected_or_lost_is_opened_anew() {
     let all = [wanted(1, 0, 5)];
     let opened = || {
         let mut session = Session::default();
         asked(&mut session, &all);
-        session.answered(9);
+        session.record_response(9);
         asked(&mut session, &all);
         session
     };
@@ -98,7 +98,7 @@ fn a_session_that_is_refused_or_lost_is_opened_anew() {
     session.restart();
     assert_eq!(asked(&mut session, &all), (9, 0, vec![0], vec![]));
     // Topics without an id: the session cannot go on with names.
-    session.answered(9);
+    session.record_response(9);
     let plan = session.plan(12, false, &all);
     assert_eq!((plan.session_id, plan.session_epoch), (9, 0));
     assert_eq!(plan.named, [0]);
@@ -110,13 +110,13 @@ fn what_was_told_once_holds() {
     let part = wanted(1, 0, 5);
     asked(&mut session, std::slice::from_ref(&part));
     assert_eq!(session.holds(&part.partition), None);
-    let told = Told {
+    let reported = Reported {
         end_offset: 5,
         log_start_offset: 1,
     };
-    session.told(&part.partition, told);
-    session.answered(9);
-    assert_eq!(session.holds(&part.partition), Some(told));
+    session.record_reported(&part.partition, reported);
+    session.record_response(9);
+    assert_eq!(session.holds(&part.partition), Some(reported));
     assert_eq!(asked(&mut session, &[]).3, [0]);
     assert_eq!(session.holds(&part.partition), None);
 }
@@ -136,7 +136,7 @@ fn planning_from_the_advanced_partitions_equals_a_full_scan() {
         let plan = incremental.plan_advanced(version, by_id, &all, &advanced);
         assert_eq!(plan, scanning.plan(version, by_id, &all));
         let has_session = version >= SESSIONS_FROM && random.usize(..10) > 0;
-        scanning.answered(i32::from(has_session));
-        incremental.answered(i32::from(has_session));
+        scanning.record_response(i32::from(has_session));
+        incremental.record_response(i32::from(has_session));
     }
 }

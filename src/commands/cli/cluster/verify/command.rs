@@ -19,7 +19,7 @@ use super::scan::{Report, Scan};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::cluster::confirm::{counted, size_text};
-use crate::cli::cluster::mover::{tell, until_stopped};
+use crate::cli::cluster::mover::{print_status, until_stopped};
 use crate::cli::cluster::throttles::parse_rate;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::write_json;
@@ -129,7 +129,7 @@ async fn show_progress(session: &Session, progress: &Progress) -> Result<()> {
         interval = PROGRESS_INTERVAL_MAX.min(interval * 2);
         let (partition, percent) = (progress.partition.borrow().clone(), progress.percent.get());
         let size = size_text(progress.read_size.get());
-        tell(&format!(
+        print_status(&format!(
             "Comparing {partition}: {percent:.0}%, {size} read in total"
         ));
     }
@@ -171,7 +171,7 @@ async fn verify(
             }
         }
     }
-    tell(&format!(
+    print_status(&format!(
         "{}: {equal} equal, {different} different, {incomplete} incomplete. Compared {}, read {}.",
         counted(total, "partition"),
         counted(offset_count, "offset"),

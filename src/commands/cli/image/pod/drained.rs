@@ -8,7 +8,7 @@ use ringlog_base::types::{NodeId, Withdrawal};
 use ringlog_clients::client::Admin;
 
 use super::login;
-use crate::cli::cluster::{counted, tell};
+use crate::cli::cluster::{counted, print_status};
 use crate::cli::start::ConfigArgs;
 
 #[derive(Args, Clone, Debug)]
@@ -38,7 +38,7 @@ pub(in crate::cli) fn check_drained(args: &DrainedArgs) -> Result<()> {
             }
         }
         ensure!(problems.is_empty(), "{}", problems.join("\n"));
-        tell(&format!("The brokers from ID {from} on are drained."));
+        print_status(&format!("The brokers from ID {from} on are drained."));
         Ok(())
     })
 }

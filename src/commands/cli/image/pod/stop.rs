@@ -22,7 +22,7 @@ use ringlog_settings::config::BrokerConfig;
 
 use super::intent::{self, Announcement, Intent, Probed};
 use super::login;
-use crate::cli::cluster::{Avoid, check_risks, tell};
+use crate::cli::cluster::{Avoid, check_risks, print_status};
 use crate::cli::start::ConfigArgs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -159,7 +159,7 @@ impl Hook {
         while Instant::now() < deadline {
             match passed.recv_timeout(POLL_INTERVAL) {
                 Ok(reason) => {
-                    tell(&reason);
+                    print_status(&reason);
                     return Some(Intent::Stopping);
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -167,7 +167,7 @@ impl Hook {
             }
             // The checker needs a moment to find the brokers that are not voters.
             if self.began.elapsed() >= SETTLE_TIME / 2 && is_cluster_stopping(&self.probe()) {
-                tell("The whole cluster is being stopped.");
+                print_status("The whole cluster is being stopped.");
                 return Some(Intent::StoppingAll);
             }
         }
@@ -258,7 +258,7 @@ impl Hook {
     fn report(&self, reasons: Vec<String>) {
         let mut known = lock(&self.reasons);
         let new = reasons.iter().filter(|it| !known.contains(it));
-        new.for_each(|it| tell(it));
+        new.for_each(|it| print_status(it));
         *known = reasons;
     }
 }

@@ -14,7 +14,7 @@ use ringlog_clients::client::{
 use super::command::{BROKER_WAIT_MAX, is_true, parse_property};
 use crate::cli::client::properties::{PropertyArgs, PropertyOption};
 use crate::cli::client::session::{self, ServerArgs, Session};
-use crate::cli::cluster::tell;
+use crate::cli::cluster::print_status;
 use crate::cli::terminal::output::Output;
 
 /// How often an idle consumer checks for a signal and for its timeout.
@@ -93,9 +93,9 @@ pub(super) fn run(args: &ConsumerArgs) -> Result<()> {
             let consumer = subscribe(&session, &args, options)?;
             let mut count = 0;
             let printing = print_all(&session, &args, &consumer, &formatter, &mut count);
-            let printed = or(printing, session.tell_of_outages()).await;
+            let printed = or(printing, session.log_outages()).await;
             let closed = consumer.close().await;
-            tell(&format!("Processed a total of {count} messages"));
+            print_status(&format!("Processed a total of {count} messages"));
             printed.and(closed.map_err(Into::into))
         }
     })

@@ -9,7 +9,7 @@ use ringlog_clients::client::{Admin, ClientRole, GroupDescription, GroupListing}
 use super::command::BROKER_WAIT_MAX;
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
-use crate::cli::cluster::tell;
+use crate::cli::cluster::print_status;
 use crate::cli::group::partitions::Selection;
 use crate::cli::group::reset::{self, Reset, TargetArgs};
 use crate::cli::terminal::escapes::escape_control;
@@ -133,7 +133,7 @@ async fn list(admin: &Admin, states: Option<&[String]>, out: &mut Output) -> Res
 async fn describe(admin: &Admin, args: &GroupsArgs, id: &str, out: &mut Output) -> Result<()> {
     let group = admin.describe_group(id).await?;
     if group.members.is_empty() {
-        tell(&format!("Consumer group '{id}' has no active members."));
+        print_status(&format!("Consumer group '{id}' has no active members."));
     }
     writeln!(out)?;
     if args.members {
@@ -217,7 +217,7 @@ async fn reset_offsets(
     let outcome = reset::apply(&admin, &reset, session.reactor.wall_clock()).await?;
     outcome.results.into_values().try_for_each(|it| it)?;
     if !args.execute && !args.dry_run {
-        tell("No offsets were changed. Add --execute to commit them.");
+        print_status("No offsets were changed. Add --execute to commit them.");
     }
     let rows = outcome.planned.iter().map(|(key, new)| {
         let (topic, partition) = (key.topic.to_string(), key.partition.to_string());

@@ -168,13 +168,13 @@ pub(super) struct Inode {
     synced_size: u64,
     units: Units<Unit>,
     /// Mapped units beyond an unsynced truncation. They reappear if the truncation is lost.
-    cut_units: BTreeMap<u64, Unit>,
+    truncated_units: BTreeMap<u64, Unit>,
     /// Units that another file has too: a write there takes a new block.
     shared_units: BTreeSet<u64>,
     /// Units with something in the device's cache; may name one twice.
     cached_units: Vec<u64>,
     new_units: Vec<u64>,
-    cut_sequence: u64,
+    truncation_sequence: u64,
     /// When the sync was submitted that gave `synced_size`.
     size_synced_at: u64,
     pub(super) in_flight: Vec<WriteInFlight>,
@@ -278,7 +278,7 @@ impl Inode {
             && let Some(shared) = self.units.remove(index)
         {
             // Until the file is synced, a power cut restores the shared block.
-            self.cut_units.entry(index).or_insert(shared);
+            self.truncated_units.entry(index).or_insert(shared);
         }
         // Zeros written ahead take no memory.
         let contents = if !zeros::are_known(&contents) && contents == ZEROS[..WRITE_UNIT] {
@@ -417,12 +417,12 @@ impl Inode {
         if size < self.size {
             for (index, unit) in self.units.split_off(kept_units) {
                 if unit.new_since.is_none() {
-                    self.cut_units.entry(index).or_insert(unit);
+                    self.truncated_units.entry(index).or_insert(unit);
                 }
             }
             self.cached_units.retain(|index| *index < kept_units);
             self.new_units.retain(|index| *index < kept_units);
-            self.cut_sequence = sequence;
+            self.truncation_sequence = sequence;
         }
         self.size = size;
     }
@@ -480,7 +480,7 @@ impl Inode {
     /// Makes size and extents durable as they were at the sync's submission. With `all` unset
     /// (fdatasync) only if reading the data needs it: a truncation alone does not become durable.
     pub(super) fn sync_metadata(&mut self, point: SyncPoint, all: bool) {
-        let cut_since = self.cut_sequence > point.sequence;
+        let cut_since = self.truncation_sequence > point.sequence;
         if cut_since || !(all || self.has_metadata_to_sync()) {
             return;
         }
@@ -497,7 +497,7 @@ impl Inode {
             }
             !is_synced
         });
-        self.cut_units.clear();
+        self.truncated_units.clear();
         // Syncs may complete out of order.
         if point.sequence >= self.size_synced_at {
             self.size_synced_at = point.sequence;
@@ -518,7 +518,11 @@ impl Inode {
         self.in_flight.clear();
         self.locked_by = None;
         self.open_count = 0;
-        for unit in self.units.values_mut().chain(self.cut_units.values_mut()) {
+        for unit in self
+            .units
+            .values_mut()
+            .chain(self.truncated_units.values_mut())
+        {
             if let Some(tears) = tears
                 && !unit.cached.is_empty()
                 && tears.below(TORN_EVERY) == 0
@@ -531,7 +535,7 @@ impl Inode {
         for unit in self.units.values_mut() {
             unit.new_since = None;
         }
-        self.cut_units.clear();
+        self.truncated_units.clear();
         self.cached_units.clear();
         self.new_units.clear();
         let unit_count = self.size.div_ceil(UNIT);
@@ -545,13 +549,14 @@ impl Inode {
         survival: Survival,
         counts: &mut FaultCounts,
     ) {
-        let is_synced =
-            self.new_units.is_empty() && self.cut_units.is_empty() && self.size == self.synced_size;
+        let is_synced = self.new_units.is_empty()
+            && self.truncated_units.is_empty()
+            && self.size == self.synced_size;
         if is_synced || survival.keeps(random) {
             return;
         }
         counts.lost_inodes += 1;
-        let grew_only = self.cut_units.is_empty() && self.size >= self.synced_size;
+        let grew_only = self.truncated_units.is_empty() && self.size >= self.synced_size;
         if grew_only && survival.keeps(random) {
             // Some of the extents and of the growth were written back without a sync.
             self.units
@@ -562,7 +567,7 @@ impl Inode {
             return;
         }
         self.units.retain(|unit| unit.new_since.is_none());
-        for (index, unit) in std::mem::take(&mut self.cut_units) {
+        for (index, unit) in std::mem::take(&mut self.truncated_units) {
             self.units.insert(index, unit);
         }
         self.size = self.synced_size;

@@ -47,7 +47,7 @@ impl Handle {
         timeout: Duration,
     ) -> Result<SimStream> {
         let (process, machine) = (self.process(), self.machine());
-        let (round_trip, is_reachable, is_refused) = {
+        let (round_trip, is_reachable, is_rejected) = {
             let mut world = self.world().lock();
             let target = world.network.machine_of(machine, address.ip());
             let target = target.filter(|target| {
@@ -59,11 +59,11 @@ impl Handle {
                 .network
                 .draw_latency(machine, target.unwrap_or(machine));
             let refused_probability = world.plan.connection_refused;
-            let is_refused = world.network.draw(refused_probability);
+            let is_rejected = world.network.draw(refused_probability);
             (
                 Duration::from_nanos(2 * there),
                 target.is_some(),
-                is_refused,
+                is_rejected,
             )
         };
         if !is_reachable || round_trip > timeout {
@@ -73,7 +73,7 @@ impl Handle {
         }
         self.sleep(round_trip).await;
         let mut world = self.world().lock();
-        if is_refused {
+        if is_rejected {
             world.counts.connections_refused += 1;
             let message = format!("connection to {address} refused");
             return Err(Error::new(ErrorKind::ConnectionRefused, message));
@@ -232,27 +232,27 @@ pub struct SimWriter {
 }
 
 impl SimWriter {
-    pub(in crate::io) async fn send(&mut self, pieces: &[Bytes]) -> Result<()> {
-        let size: usize = pieces.iter().map(Bytes::len).sum();
-        if pieces.len() > 1 && size <= GATHERED_SIZE_MAX {
-            let gathered = Bytes::from(pieces.concat());
-            return self.send_piece(gathered).await;
+    pub(in crate::io) async fn send(&mut self, chunks: &[Bytes]) -> Result<()> {
+        let size: usize = chunks.iter().map(Bytes::len).sum();
+        if chunks.len() > 1 && size <= GATHERED_SIZE_MAX {
+            let gathered = Bytes::from(chunks.concat());
+            return self.send_chunk(gathered).await;
         }
-        for piece in pieces {
-            self.send_piece(piece.clone()).await?;
+        for chunk in chunks {
+            self.send_chunk(chunk.clone()).await?;
         }
         Ok(())
     }
 
-    async fn send_piece(&mut self, mut piece: Bytes) -> Result<()> {
+    async fn send_chunk(&mut self, mut chunk: Bytes) -> Result<()> {
         let end = &self.end;
-        while !piece.is_empty() {
+        while !chunk.is_empty() {
             let sent = poll_fn(|cx| -> Poll<Result<usize>> {
-                Network::poll_send(&mut end.world.lock(), end.id, &piece, cx)
+                Network::poll_send(&mut end.world.lock(), end.id, &chunk, cx)
             });
             let size = sent.await?;
             self.sent.add(size);
-            piece = piece.split_off(size);
+            chunk = chunk.split_off(size);
         }
         Ok(())
     }

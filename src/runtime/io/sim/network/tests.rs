@@ -115,7 +115,7 @@ fn a_sender_waits_for_a_reader_who_does_not_read() {
 fn connecting_fails_where_nobody_listens_and_listening_where_somebody_does() {
     let sim = Simulation::new(SimOptions::default());
     let kinds = sim.run(HERE, |reactor| async move {
-        let refused = reactor
+        let rejected = reactor
             .connect(at(HERE), TIMEOUT)
             .await
             .err()
@@ -143,7 +143,7 @@ fn connecting_fails_where_nobody_listens_and_listening_where_somebody_does() {
         drop(listener);
         let again = reactor.listen(address()).await;
         assert!(again.is_ok(), "the address is free again");
-        [refused, taken, foreign]
+        [rejected, taken, foreign]
     });
     let expected = [
         ErrorKind::ConnectionRefused,
@@ -323,8 +323,8 @@ async fn talk(reactor: Reactor, to: SocketAddr, ends: Rc<RefCell<Vec<Option<Erro
     for _ in 0..2 {
         reactor.sleep(Duration::from_millis(10)).await;
         let _ = writer.send(&[Bytes::from_static(b"a")]).await;
-        let mut answer = BytesMut::new();
-        let read = reader.read(&mut answer, 100);
+        let mut response = BytesMut::new();
+        let read = reader.read(&mut response, 100);
         let read = reactor.timeout(Duration::from_millis(500), read).await;
         let end = match read {
             None => Some(ErrorKind::TimedOut),

@@ -11,7 +11,7 @@ use nix::libc;
 use ringlog_base::types::Monotonic;
 use socket2::Socket;
 
-use super::BYTES_READ_PER_TURN_MAX;
+use super::BYTES_READ_PER_YIELD_MAX;
 use crate::io::uring::socket_options;
 
 /// Setting and resetting the mark for fewer missing bytes would cost more calls than it saves.
@@ -45,7 +45,7 @@ impl LowWater {
         self.missing_size = missing_size;
     }
 
-    pub(super) fn note_read(&mut self, size: usize) {
+    pub(super) fn record_read(&mut self, size: usize) {
         self.missing_size = self.missing_size.saturating_sub(size);
     }
 
@@ -57,7 +57,7 @@ impl LowWater {
     ) -> Result<Option<Duration>> {
         let is_worthwhile = self.mark > ANY_BYTE || self.missing_size >= MISSING_SIZE_MIN;
         if is_worthwhile {
-            let mark = self.missing_size.clamp(ANY_BYTE, BYTES_READ_PER_TURN_MAX);
+            let mark = self.missing_size.clamp(ANY_BYTE, BYTES_READ_PER_YIELD_MAX);
             self.set(socket, mark)?;
         }
         if self.mark == ANY_BYTE {
@@ -143,7 +143,7 @@ mod tests {
             reader.expect(MISSING_SIZE_MIN - 1);
             assert_eq!(mark_in_wait(&mut reader).await, ANY_BYTE);
             reader.expect(100 << 20);
-            assert_eq!(mark_in_wait(&mut reader).await, BYTES_READ_PER_TURN_MAX);
+            assert_eq!(mark_in_wait(&mut reader).await, BYTES_READ_PER_YIELD_MAX);
             reader.expect(LARGE_SIZE);
             assert_eq!(mark_in_wait(&mut reader).await, LARGE_SIZE);
             transfer(&mut peer, &mut reader, LARGE_SIZE).await;

@@ -18,7 +18,7 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::pipe2;
 
 use super::super::page_cache::UringSlice;
-use super::{BYTES_PER_TURN_MAX, UringWriter};
+use super::{BYTES_PER_YIELD_MAX, UringWriter};
 use crate::io::SendCall;
 
 /// Bytes of one system call.
@@ -34,8 +34,8 @@ impl UringWriter {
         self.prepare_zero_copy()?;
         self.send_with(before, libc::MSG_MORE).await?;
         while !slice.range.is_empty() {
-            if self.file_bytes_in_turn >= BYTES_PER_TURN_MAX {
-                self.file_bytes_in_turn = 0;
+            if self.file_bytes_since_yield >= BYTES_PER_YIELD_MAX {
+                self.file_bytes_since_yield = 0;
                 self.connection.handle.yield_now().await;
             }
             let Some(chunk) = slice.resident_start(CHUNK_SIZE)? else {
@@ -69,13 +69,13 @@ impl UringWriter {
             Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
             Ok(size) => {
                 self.sent.add(size);
-                self.file_bytes_in_turn += size;
+                self.file_bytes_since_yield += size;
                 Ok(size as u64)
             }
             Err(Errno::EAGAIN | Errno::EINTR) => {
                 self.is_broken = true;
                 self.connection.writable().await?;
-                (self.is_broken, self.file_bytes_in_turn) = (false, 0);
+                (self.is_broken, self.file_bytes_since_yield) = (false, 0);
                 Ok(0)
             }
             Err(error) => Err(error.into()),

@@ -166,11 +166,11 @@ impl Format {
 
 /// Replaces each `$n` in `format` with `parts[n]`.
 fn expand(format: &str, parts: &[&str]) -> Option<String> {
-    let mut pieces = format.split('$');
-    let mut text = pieces.next()?.to_owned();
-    for piece in pieces {
-        let rest = piece.trim_start_matches(|c: char| c.is_ascii_digit());
-        let index: usize = piece[..piece.len() - rest.len()].parse().ok()?;
+    let mut chunks = format.split('$');
+    let mut text = chunks.next()?.to_owned();
+    for chunk in chunks {
+        let rest = chunk.trim_start_matches(|c: char| c.is_ascii_digit());
+        let index: usize = chunk[..chunk.len() - rest.len()].parse().ok()?;
         text.extend([*parts.get(index)?, rest]);
     }
     Some(text)

@@ -31,7 +31,7 @@ pub(in crate::sim) struct GroupChecker {
     pub(in crate::sim) owners: Owners,
     pub(in crate::sim) epochs: Epochs,
     /// The number of the last broker that is known to have loaded the group's coordinator.
-    pub(in crate::sim) loaded_in_life: u64,
+    pub(in crate::sim) loaded_in_incarnation: u64,
 }
 
 /// The checkers of all groups, in the order of the scenario's groups.

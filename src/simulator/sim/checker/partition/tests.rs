@@ -235,12 +235,12 @@ fn deleted_records_stay_away_and_others_do_not_go() {
 
 /// Seed 861985 of 2,000 steps.
 #[test]
-fn an_answer_from_before_damage_does_not_say_where_the_log_starts_now() {
+fn a_response_from_before_damage_does_not_say_where_the_log_starts_now() {
     let mut log = PartitionChecker::default();
     log.deleting(5);
     assert_eq!(log.deleted(5, 5, known_start(0)), Ok(()));
     let asked = log.known_bounds();
-    log.damaged(Damage::of_checkpoint());
+    log.corrupted(Corruption::of_checkpoint());
     assert_eq!(log.observe_start(5, asked), Ok(()));
     assert_eq!(log.observe_start(3, log.known_bounds()), Ok(()));
     // A later request does.
@@ -253,12 +253,12 @@ fn an_answer_from_before_damage_does_not_say_where_the_log_starts_now() {
 
 /// Seed 919508 of 365 steps.
 #[test]
-fn nor_does_an_answer_from_between_two_damages() {
+fn nor_does_a_response_from_between_two_damages() {
     let mut log = PartitionChecker::default();
     log.deleting(48);
-    log.damaged(Damage::of_checkpoint());
+    log.corrupted(Corruption::of_checkpoint());
     let asked = log.known_bounds();
-    log.damaged(Damage::of_checkpoint());
+    log.corrupted(Corruption::of_checkpoint());
     assert!(log.observe_start(49, asked).is_err(), "too much is gone");
     assert_eq!(log.observe_start(48, asked), Ok(()));
     assert_eq!(log.observe_start(34, log.known_bounds()), Ok(()));
@@ -269,29 +269,29 @@ fn nor_does_an_answer_from_between_two_damages() {
 #[test]
 fn what_is_appended_behind_a_cut_may_be_found_only_through_the_damage_of_its_segment() {
     let mut partition = filled(Survives::PowerCut);
-    let damage = Damage {
+    let corruption = Corruption {
         unreadable: 10..12,
         silent_from: Offset::MAX,
         is_newest: false,
     };
-    partition.damaged(damage);
-    assert!(!partition.judge_damage(None));
-    assert_eq!(partition.readable_behind(11), Some(12));
-    assert_eq!(partition.readable_behind(12), None);
-    assert!(partition.judge_damage(Some(11)));
-    assert_eq!(partition.readable_behind(12), Some(Offset::MAX));
+    partition.corrupted(corruption);
+    assert!(!partition.judge_corruption(None));
+    assert_eq!(partition.readable_after(11), Some(12));
+    assert_eq!(partition.readable_after(12), None);
+    assert!(partition.judge_corruption(Some(11)));
+    assert_eq!(partition.readable_after(12), Some(Offset::MAX));
 }
 
 #[test]
-fn a_deleted_partition_stays_a_damaged_one() {
+fn a_deleted_partition_stays_a_corrupt_one() {
     let mut partition = filled(Survives::PowerCut);
-    partition.damaged(Damage {
+    partition.corrupted(Corruption {
         unreadable: 10..12,
         silent_from: Offset::MAX,
         is_newest: false,
     });
     partition.forget_facts();
-    assert!(partition.is_damaged());
+    assert!(partition.is_corrupt());
     assert_eq!(partition.check_end(0), Ok(()));
 }
 
@@ -300,17 +300,17 @@ fn zeros_at_the_end_of_a_segment_show_nothing_once_the_one_behind_it_is_all_zero
     // The segments begin at offsets 10 and 13.
     for (lost_from, may_end_at) in [(13, 12), (14, 14)] {
         let mut partition = filled(Survives::Kill);
-        partition.damaged(Damage {
+        partition.corrupted(Corruption {
             unreadable: 11..13,
             silent_from: 12,
             is_newest: false,
         });
-        partition.damaged(Damage {
+        partition.corrupted(Corruption {
             unreadable: lost_from..Offset::MAX,
             silent_from: lost_from,
             is_newest: true,
         });
-        assert!(partition.judge_damage(None));
+        assert!(partition.judge_corruption(None));
         assert!(partition.check_end(may_end_at).is_ok());
         assert!(partition.check_end(may_end_at - 1).is_err());
     }
@@ -319,12 +319,12 @@ fn zeros_at_the_end_of_a_segment_show_nothing_once_the_one_behind_it_is_all_zero
 #[test]
 fn what_was_stored_again_behind_damage_is_worth_what_was_said_of_that() {
     let mut partition = filled(Survives::PowerCut);
-    partition.damaged(Damage {
+    partition.corrupted(Corruption {
         unreadable: 12..Offset::MAX,
         silent_from: 12,
         is_newest: true,
     });
-    assert!(partition.judge_damage(None));
+    assert!(partition.judge_corruption(None));
     see(&mut partition, 12, 2, Survives::Kill).unwrap();
     partition.power_cut();
     see(&mut partition, 12, 9, Survives::Kill).unwrap();
@@ -334,12 +334,12 @@ fn what_was_stored_again_behind_damage_is_worth_what_was_said_of_that() {
 /// Offsets 13 and 14 are zeros, and a broker that knows of them by its checkpoint has served.
 fn with_a_lost_end_below_the_recovery_point() -> PartitionChecker {
     let mut partition = filled(Survives::PowerCut);
-    partition.damaged(Damage {
+    partition.corrupted(Corruption {
         unreadable: 13..Offset::MAX,
         silent_from: 13,
         is_newest: true,
     });
-    partition.judge_damage(None);
+    partition.judge_corruption(None);
     partition.observe_end(15, 13, Survives::PowerCut).unwrap();
     partition
 }
@@ -348,8 +348,8 @@ fn with_a_lost_end_below_the_recovery_point() -> PartitionChecker {
 #[test]
 fn a_lost_end_that_only_a_checkpoint_knew_of_goes_with_it() {
     let mut partition = with_a_lost_end_below_the_recovery_point();
-    partition.damaged(Damage::of_checkpoint());
-    partition.judge_damage(None);
+    partition.corrupted(Corruption::of_checkpoint());
+    partition.judge_corruption(None);
     assert_eq!(partition.end_floor(), 13);
     red(partition.check_end(12), "was not reported");
 }
@@ -358,7 +358,7 @@ fn a_lost_end_that_only_a_checkpoint_knew_of_goes_with_it() {
 fn what_was_appended_behind_a_lost_end_does_not_go_with_a_checkpoint() {
     let mut partition = with_a_lost_end_below_the_recovery_point();
     see(&mut partition, 15, 5, Survives::PowerCut).unwrap();
-    partition.damaged(Damage::of_checkpoint());
-    partition.judge_damage(None);
+    partition.corrupted(Corruption::of_checkpoint());
+    partition.judge_corruption(None);
     red(partition.check_end(13), "was not reported");
 }

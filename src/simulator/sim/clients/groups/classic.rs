@@ -94,13 +94,13 @@ impl Classic<'_> {
             .with_group_instance_id(membership.instance_id.as_deref().map(text))
             .with_generation_id(membership.epoch);
         let sent_at = self.member.link.cast.reactor.now();
-        let loaded_in = self.member.link.checker().loaded_in_life;
+        let loaded_in = self.member.link.checker().loaded_in_incarnation;
         let Some((response, window)) = self.member.call(self.version(3, 4), &request).await else {
             return;
         };
         match KafkaErrorCode::error_of(response.error_code) {
             // As in Kafka, a coordinator that is loading accepts every classic heartbeat.
-            None if loaded_in != self.member.link.cast.ledger.life.get() => {}
+            None if loaded_in != self.member.link.cast.ledger.incarnation.get() => {}
             None => {
                 self.accepted_at = sent_at;
                 self.member.accepted(window);

@@ -12,7 +12,7 @@ use crate::sim::checker::{GroupChecker, Invariant, Lifecycle, Tick, Violation, W
 use crate::sim::clients::cast::Cast;
 use crate::sim::group_plan::GroupPlan;
 use crate::sim::tally::State;
-use crate::sim::wire::{ANSWER_TIME_MAX, Wire};
+use crate::sim::wire::{RESPONSE_TIME_MAX, Wire};
 
 /// The shortest pause before a retry, in milliseconds.
 const BACKOFF_MS: u64 = 10;
@@ -32,7 +32,7 @@ pub(super) struct Link {
     /// Whether a request timed out and may still reach the broker.
     pub(super) has_timed_out: bool,
     /// The number of brokers that had started when the last request was sent.
-    pub(super) sent_in_life: u64,
+    pub(super) sent_in_incarnation: u64,
 }
 
 impl Link {
@@ -42,7 +42,7 @@ impl Link {
             group,
             wire: None,
             has_timed_out: false,
-            sent_in_life: 0,
+            sent_in_incarnation: 0,
         }
     }
 
@@ -144,7 +144,7 @@ impl Link {
         R: Request + std::fmt::Debug,
         R::Response: std::fmt::Debug,
     {
-        self.sent_in_life = self.cast.ledger.life.get();
+        self.sent_in_incarnation = self.cast.ledger.incarnation.get();
         if !self.connect().await {
             return None;
         }
@@ -159,7 +159,7 @@ impl Link {
         };
         self.cast.note(note);
         if response.is_none() {
-            self.has_timed_out |= self.cast.reactor.now().since(sent) >= ANSWER_TIME_MAX;
+            self.has_timed_out |= self.cast.reactor.now().since(sent) >= RESPONSE_TIME_MAX;
             self.disconnect();
         }
         response
@@ -168,7 +168,7 @@ impl Link {
     /// Records that the last response came from a coordinator that has finished loading.
     pub(super) fn saw_loaded_coordinator(&self) {
         let mut checker = self.checker();
-        checker.loaded_in_life = checker.loaded_in_life.max(self.sent_in_life);
+        checker.loaded_in_incarnation = checker.loaded_in_incarnation.max(self.sent_in_incarnation);
     }
 
     /// Backs off after an error that any group request may return. Any other error is a violation.

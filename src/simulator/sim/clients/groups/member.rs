@@ -252,14 +252,15 @@ impl Member {
 
     /// Commits as a member that the last response showed to be fenced, which must fail.
     pub(super) async fn commit_as_fenced(&mut self, fenced: &Membership, fence: Fence) {
-        let life = self.link.sent_in_life;
+        let incarnation = self.link.sent_in_incarnation;
         let keys = [(LASTING_TOPIC.to_owned(), 0)];
         let Some((fate, window)) = self.commit_as(fenced, &keys).await else {
             return;
         };
         if fence == Fence::UnlessOwner && fate == Fate::Acknowledged {
             self.accepted_as_owner(window);
-        } else if fence == Fence::Durable || life == self.link.cast.ledger.life.get() {
+        } else if fence == Fence::Durable || incarnation == self.link.cast.ledger.incarnation.get()
+        {
             self.link.check(check_fenced_commit(fenced, fate));
         }
         if fate == Fate::Rejected {

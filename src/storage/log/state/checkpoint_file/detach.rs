@@ -24,7 +24,7 @@ copied_cells! {
         unflushed_bytes_max: u64,
         gaps_end: Offset,
         wanted_gaps_end: Offset,
-        promised_gaps_end: Offset,
+        allowed_gaps_end: Offset,
         covered_bytes: u64,
         captured_bytes: u64,
         index_synced: IndexSynced,

@@ -59,7 +59,7 @@ pub(super) async fn fetch(log: &Log, request: ReadRequest) -> Result<Option<Fetc
         return Ok(None);
     }
     listed.sort_by_key(|it| std::cmp::Reverse(it.first_offset));
-    let (bytes, mut records, mut skipped) = (read.pieces.concat(), Vec::new(), BTreeSet::new());
+    let (bytes, mut records, mut skipped) = (read.chunks.concat(), Vec::new(), BTreeSet::new());
     for batch in BatchIter::new(&bytes, CrcCheck::Verify) {
         while let Some(begun) = listed.pop_if(|it| it.first_offset <= batch.last_offset()) {
             skipped.insert(begun.producer_id);

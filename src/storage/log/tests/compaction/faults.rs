@@ -134,7 +134,7 @@ fn disk_errors_lose_nothing_and_only_a_failed_flush_or_swap_fails_the_directory(
             world.fail_disk(MachineId::FIRST, fault, 1, is_hit);
             clean_with(&log, EAGER, CLEANER).await.unwrap_err();
             assert_eq!(directory.has_failed(), is_final, "{fault:?}");
-            directory.failure_noted().await;
+            directory.failure_recorded().await;
             before
         });
         sim.power_cut(MachineId::FIRST);

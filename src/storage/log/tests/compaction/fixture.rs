@@ -157,7 +157,7 @@ pub(super) async fn read_bytes(
         };
         let read = log.read_cold(request).await?;
         assert!(read.next_offset > offset, "no progress at {offset}");
-        bytes.extend(read.pieces.concat());
+        bytes.extend(read.chunks.concat());
         offset = read.next_offset;
     }
     Ok(bytes)

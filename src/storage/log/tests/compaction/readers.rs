@@ -233,7 +233,7 @@ fn batches_measured_before_a_swap_stay_readable_until_their_files_are_removed() 
         let (mut offset, mut bytes) = (0, Vec::new());
         while offset < 40 {
             let batches = read(offset).await.unwrap().0;
-            bytes.extend(batches.pieces.concat());
+            bytes.extend(batches.chunks.concat());
             offset = batches.next_offset;
         }
         assert_eq!(bytes, before);
@@ -269,10 +269,10 @@ fn batches_measured_during_a_swap_are_found_again_in_their_generation() {
         cleaning.await;
         let read = async |generation| {
             let read = read_in(&log, DirectMode::AsOf(generation), request).await;
-            read.unwrap().0.pieces.concat()
+            read.unwrap().0.chunks.concat()
         };
-        assert_eq!(read(generation).await, measured.pieces.concat());
-        assert_ne!(read(before).await, measured.pieces.concat());
+        assert_eq!(read(generation).await, measured.chunks.concat());
+        assert_ne!(read(before).await, measured.chunks.concat());
     });
 }
 

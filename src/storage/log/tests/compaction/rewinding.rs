@@ -115,7 +115,7 @@ fn reads_during_a_truncation_leave_the_active_segment_writable() {
             let (rewound, batch) = overlap(&log, seed, async move { read(&reader, 5).await }).await;
             rewound.unwrap();
             match batch {
-                Ok(batch) => assert_eq!(batch.pieces.concat(), placed(5, 1, 1)),
+                Ok(batch) => assert_eq!(batch.chunks.concat(), placed(5, 1, 1)),
                 Err(error) => assert!(seed % 3 == 0, "{error}"),
             }
             let kept = read_all(&log).await.unwrap();

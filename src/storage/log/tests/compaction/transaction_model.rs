@@ -11,8 +11,8 @@ use super::committed::*;
 use super::fixture::*;
 
 const SEED_COUNT: u64 = 24;
-const LIFE_COUNT: u64 = 6;
-const STEPS_PER_LIFE: u64 = 90;
+const INCARNATION_COUNT: u64 = 6;
+const INCARNATION_STEPS: u64 = 90;
 
 /// The batch at one offset.
 #[derive(Clone, Copy, Debug)]
@@ -60,13 +60,13 @@ impl Model {
 }
 
 #[derive(Clone)]
-struct Life {
+struct Incarnation {
     reactor: Reactor,
     log: Log,
     model: Rc<RefCell<Model>>,
 }
 
-impl Life {
+impl Incarnation {
     fn below(&self, end: Offset) -> Offset {
         (self.reactor.random() % end.max(1) as u64) as Offset
     }
@@ -232,7 +232,7 @@ async fn damage(reactor: &Reactor) {
     }
 }
 
-async fn reopen(reactor: Reactor, model: Rc<RefCell<Model>>) -> (LogDirectory, Life) {
+async fn reopen(reactor: Reactor, model: Rc<RefCell<Model>>) -> (LogDirectory, Incarnation) {
     if model.borrow().step_count > 0 {
         damage(&reactor).await;
     }
@@ -240,13 +240,13 @@ async fn reopen(reactor: Reactor, model: Rc<RefCell<Model>>) -> (LogDirectory, L
     let end = log.state().log_end_offset;
     assert!(end >= model.borrow().high_watermark);
     model.borrow_mut().items.truncate(end as usize);
-    let life = Life {
+    let incarnation = Incarnation {
         reactor,
         log,
         model,
     };
-    life.check(&life.log).await;
-    (directory, life)
+    incarnation.check(&incarnation.log).await;
+    (directory, incarnation)
 }
 
 fn run_seed(seed: u64) {
@@ -255,19 +255,21 @@ fn run_seed(seed: u64) {
         is_compacted: !seed.is_multiple_of(3),
         ..Model::default()
     }));
-    for number in 1..=LIFE_COUNT {
+    for number in 1..=INCARNATION_COUNT {
         let shared = Rc::clone(&model);
         let process = sim.start(MachineId::FIRST, 1, move |reactor| {
             let model = Rc::clone(&shared);
             async move {
-                let (_directory, life) = reopen(reactor.clone(), model).await;
-                reactor.spawn(life.clone().read_concurrently()).detach();
+                let (_directory, incarnation) = reopen(reactor.clone(), model).await;
+                reactor
+                    .spawn(incarnation.clone().read_concurrently())
+                    .detach();
                 loop {
-                    life.step().await;
+                    incarnation.step().await;
                 }
             }
         });
-        sim.run_until(|_| model.borrow().step_count >= number * STEPS_PER_LIFE);
+        sim.run_until(|_| model.borrow().step_count >= number * INCARNATION_STEPS);
         let mut events = 0..(seed * 31 + number * 17) % 120;
         sim.run_until(|_| events.next().is_none());
         match (seed + number) % 2 {
@@ -278,9 +280,9 @@ fn run_seed(seed: u64) {
     }
     let shared = Rc::clone(&model);
     run(&sim, |reactor| async move {
-        let (_directory, life) = reopen(reactor, shared).await;
-        life.check_copy().await;
-        life.log.stop().await.unwrap();
+        let (_directory, incarnation) = reopen(reactor, shared).await;
+        incarnation.check_copy().await;
+        incarnation.log.stop().await.unwrap();
     });
     run(&sim, |reactor| async move {
         let (disk, path) = (reactor.disk(), Path::new(LOG_PATH).join(CHECKPOINT_FILE));

@@ -43,8 +43,8 @@ fn index_file(sim: &Simulation, base_offset: Offset) -> Vec<u8> {
 
 #[test]
 fn a_missing_torn_or_altered_index_is_rebuilt() {
-    let damages: [fn(&mut Vec<u8>); 3] = [Vec::clear, |it| it.truncate(20), |it| it[17] ^= 1];
-    for damage in damages {
+    let corruptions: [fn(&mut Vec<u8>); 3] = [Vec::clear, |it| it.truncate(20), |it| it[17] ^= 1];
+    for damage in corruptions {
         let sim = with_sample();
         let before = [3, 6].map(|base_offset| index_file(&sim, base_offset));
         for base_offset in [3, 6] {

@@ -122,7 +122,7 @@ pub(super) async fn timestamps(log: &Log) -> Vec<Timestamp> {
             size_max: 1 << 20,
             end_bound,
         };
-        let bytes = log.read_cold(request).await.unwrap().pieces.concat();
+        let bytes = log.read_cold(request).await.unwrap().chunks.concat();
         assert!(!bytes.is_empty(), "offset {} is missing", request.offset);
         found.extend(BatchIter::new(&bytes, CrcCheck::Verify).map(|it| it.max_timestamp));
     }

@@ -46,7 +46,7 @@ struct World {
     is_behind: bool,
     is_planned: bool,
     has_folder: bool,
-    landmarks: Landmarks,
+    coverage: CoveragePoints,
     has_rounds: Cell<bool>,
     has_grown: Cell<bool>,
     has_paced: Cell<bool>,
@@ -120,7 +120,7 @@ impl World {
         let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
         builder.append(id, None, Some(&vec![7; size]), &[]);
         append_bytes(log, builder.close(), self.leader_epoch.get(), id);
-        let mut paths = self.landmarks.path_counts();
+        let mut paths = self.coverage.path_counts();
         let has_durable_write = paths.any(|(name, count)| name.contains("RWF_DSYNC") && count > 0);
         self.has_durable_write.set(has_durable_write);
         if self.is_behind && !self.has_paced.get() {
@@ -207,7 +207,7 @@ impl World {
         let (disk, mut directories) = (SharedDisk::default(), Vec::new());
         for reactor in &reactors {
             let change = |options: &mut DirectoryOptions| {
-                (options.shared_disk, options.landmarks) = (disk.clone(), self.landmarks.clone());
+                (options.shared_disk, options.coverage) = (disk.clone(), self.coverage.clone());
                 if self.is_behind {
                     options.write_window_max = 1 << 20;
                 }
@@ -276,7 +276,7 @@ fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<
     let world = Rc::new(World {
         is_planned,
         has_folder: is_planned && seed % 8 >= 4,
-        landmarks: Landmarks::counting(),
+        coverage: CoveragePoints::counting(),
         has_rounds: Cell::new(false),
         has_grown: Cell::new(false),
         logs: Default::default(),

@@ -17,10 +17,10 @@ fn range(size: usize) -> DeferredRange {
     }
 }
 
-fn batches(pieces: &[Bytes], source: ReadSource) -> ReadBatches {
+fn batches(chunks: &[Bytes], source: ReadSource) -> ReadBatches {
     ReadBatches {
-        size: pieces.iter().map(Bytes::len).sum(),
-        pieces: pieces.to_vec(),
+        size: chunks.iter().map(Bytes::len).sum(),
+        chunks: chunks.to_vec(),
         rest: None,
         source,
         next_offset: 20,
@@ -32,14 +32,14 @@ fn batches(pieces: &[Bytes], source: ReadSource) -> ReadBatches {
 fn the_parts_of_a_batch_are_the_batch() {
     let whole: Vec<u8> = (0..1000_u32).map(|index| index as u8).collect();
     let whole = Bytes::from(whole);
-    let pieces = [whole.slice(..7), whole.slice(7..400), whole.slice(400..)];
+    let chunks = [whole.slice(..7), whole.slice(7..400), whole.slice(400..)];
     for size_max in [1, 6, 7, 8, 399, 400, 999, 1000, 1001] {
         let mut left = Some(range(1000));
         let mut sent = Vec::new();
         while let Some(range) = left {
             assert_eq!(range.size, 1000 - sent.len());
-            let read = cut(batches(&pieces, ReadSource::Disk), &range, size_max);
-            let part: Vec<u8> = read.pieces.concat();
+            let read = cut(batches(&chunks, ReadSource::Disk), &range, size_max);
+            let part: Vec<u8> = read.chunks.concat();
             assert!((1..=size_max).contains(&part.len()));
             sent.extend(part);
             left = read.rest;
@@ -56,14 +56,14 @@ fn the_parts_of_a_batch_are_the_batch() {
 #[test]
 fn what_is_behind_the_batches_is_left() {
     let large = Bytes::from(vec![7; COPIED_SIZE_MAX + 1]);
-    let pieces = std::slice::from_ref(&large);
+    let chunks = std::slice::from_ref(&large);
     let read = cut(
-        batches(pieces, ReadSource::Memory),
+        batches(chunks, ReadSource::Memory),
         &range(large.len() + 500),
         1 << 20,
     );
     // A large one is not copied.
-    assert_eq!(read.pieces[0].as_ptr(), large.as_ptr());
+    assert_eq!(read.chunks[0].as_ptr(), large.as_ptr());
     let rest = read.rest.expect("500 bytes are left");
     assert_eq!((rest.offset, rest.skipped_size, rest.size), (20, 0, 500));
     assert_eq!(rest.end_offset, 30);

@@ -75,7 +75,7 @@ impl Replica {
         // The other two references are `self` and the shard's.
         let is_unused = Rc::strong_count(&self) == 2 + lane_count
             && self.outgoing_lanes.can_detach(log_end_offset)
-            && !self.is_noted.get()
+            && !self.is_recorded.get()
             && self.has_finished_appends()
             && self.log.can_detach()
             && core.features.iter().all(|it| it.can_leave(&self));

@@ -295,7 +295,7 @@ impl End for Incoming<'_> {
                 stream.forwarded_to.borrow_mut().insert(owner);
                 core.metrics
                     .count(Counter::PushForwardedAppends, count as u64);
-                core.peers.tell(owner, deliver);
+                core.peers.notify(owner, deliver);
             }
         }
         Ok(())

@@ -206,7 +206,7 @@ impl Socket {
         writer: &mut Writer,
         end: &dyn End,
     ) -> Result<Infallible, StreamError> {
-        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
         loop {
             end.fill();
             if self.outbox.borrow().is_empty() {
@@ -220,13 +220,13 @@ impl Socket {
             {
                 self.outbox.borrow_mut().put_control(Control::Heartbeat);
             }
-            self.outbox.borrow_mut().take_into(&mut pieces);
+            self.outbox.borrow_mut().take_into(&mut chunks);
             self.is_sending.set(true);
-            writer.send(&pieces).await?;
+            writer.send(&chunks).await?;
             self.is_sending.set(false);
-            let size: usize = pieces.iter().map(Bytes::len).sum();
+            let size: usize = chunks.iter().map(Bytes::len).sum();
             core.metrics.count(Counter::SentBytes, size as u64);
-            pieces.clear();
+            chunks.clear();
             if size > BUFFER_SIZE {
                 core.reactor.yield_now().await;
             }

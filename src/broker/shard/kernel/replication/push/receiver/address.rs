@@ -72,7 +72,7 @@ impl StreamAddress {
     /// If the socket has left `shard`, the next one collects the messages when it arrives.
     fn wake(&self, core: &Core, shard: ShardId) {
         let id = self.id;
-        core.peers.tell(shard, move |core| {
+        core.peers.notify(shard, move |core| {
             if let Some(receiver) = core.replication.receivers.get(id) {
                 receiver.collect(core);
             }

@@ -55,7 +55,7 @@ impl DetachedStream {
     fn send(self, core: &Core, to: ShardId, connection: DetachedConnection) {
         core.metrics.count_one(Counter::PushStreamMoves);
         core.peers
-            .tell(to, move |core| match connection.attach(&core.reactor) {
+            .notify(to, move |core| match connection.attach(&core.reactor) {
                 Ok(halves) => core
                     .reactor
                     .spawn(self.serve(Rc::clone(core), halves))
@@ -134,7 +134,7 @@ impl Receiver {
         let mut shards = self.stream.forwarded_to.borrow().clone();
         shards.extend(self.stream.owner_shards());
         shards.insert(to);
-        let ask = |shard| core.ask(shard, |core, reply_to| core.answer(reply_to, ()));
+        let ask = |shard| core.ask(shard, |core, reply_to| core.send_reply(reply_to, ()));
         let barriers = Vec::from_iter(shards.into_iter().map(ask));
         let passed = async {
             for barrier in barriers {
@@ -180,7 +180,7 @@ impl Stream {
         for owner in owners {
             core.notify_between_moves(owner, move |core| follower::stream_ended(core, id));
         }
-        core.peers.tell(id.origin, move |core| {
+        core.peers.notify(id.origin, move |core| {
             core.replication.receivers.accepted.borrow_mut().remove(&id);
         });
     }

@@ -86,7 +86,7 @@ impl FormerLane {
 
     /// Returns the follower to Fetch.
     pub(super) fn close(self, core: &Core) {
-        core.peers.tell(self.shard, move |core| {
+        core.peers.notify(self.shard, move |core| {
             core.replication.senders.close_former(&self)
         });
     }

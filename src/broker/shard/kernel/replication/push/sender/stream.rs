@@ -201,7 +201,7 @@ impl Outgoing {
             .socket
             .outbox
             .borrow_mut()
-            .put_append(lane, offsets, batches.pieces);
+            .put_append(lane, offsets, batches.chunks);
         let next = PushedOffsets {
             from: batches.next_offset,
             ..offsets

@@ -7,28 +7,28 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::journal::Ring;
 
-macro_rules! landmarks {
+macro_rules! coverage {
     ($($(#[doc = $doc:literal])* $variant:ident, $name:literal;)*) => {
         /// A rare state of a log or its directory.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        pub enum Landmark {
+        pub enum CoveragePoint {
             $($(#[doc = $doc])* $variant,)*
         }
 
-        impl Landmark {
-            pub const ALL: &[Landmark] = &[$(Landmark::$variant,)*];
+        impl CoveragePoint {
+            pub const ALL: &[CoveragePoint] = &[$(CoveragePoint::$variant,)*];
 
             /// In lower case, for reports.
             pub fn name(self) -> &'static str {
                 match self {
-                    $(Landmark::$variant => $name,)*
+                    $(CoveragePoint::$variant => $name,)*
                 }
             }
         }
     };
 }
 
-landmarks! {
+coverage! {
     /// Recovery dropped something after the end of a log.
     TornTail, "torn tail";
     /// Recovery began at a checkpoint and found records after it.
@@ -98,7 +98,7 @@ impl WritePath {
 
 /// A report of corruption, with the same facts as its log message.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum DamageReport {
+pub enum CorruptionReport {
     /// Recovery will truncate the log in this directory to `end`.
     Cut { log: PathBuf, end: Offset },
     /// The log with this file stays closed.
@@ -119,7 +119,7 @@ const REPORT_COUNT_MAX: usize = 1024;
 /// Counts coverage points and keeps reports, over all logs and shards that share it. The default
 /// does neither.
 #[derive(Clone, Debug, Default)]
-pub struct Landmarks {
+pub struct CoveragePoints {
     kept: Option<Arc<Kept>>,
     /// Drops all reports, to break the reporting guarantee on purpose.
     is_silent: bool,
@@ -127,44 +127,44 @@ pub struct Landmarks {
 
 #[derive(Debug, Default)]
 struct Kept {
-    counts: [AtomicU64; Landmark::ALL.len()],
+    counts: [AtomicU64; CoveragePoint::ALL.len()],
     path_counts: [AtomicU64; WritePath::ALL.len()],
-    reports: Mutex<Vec<DamageReport>>,
+    reports: Mutex<Vec<CorruptionReport>>,
     /// The files of unclaimed batches that were logged.
     files: Mutex<Vec<PathBuf>>,
 }
 
 impl Kept {
-    fn reports(&self) -> MutexGuard<'_, Vec<DamageReport>> {
+    fn reports(&self) -> MutexGuard<'_, Vec<CorruptionReport>> {
         self.reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Landmarks {
+impl CoveragePoints {
     /// Creates an instance that counts, starting at zero.
-    pub fn counting() -> Landmarks {
-        Landmarks {
+    pub fn counting() -> CoveragePoints {
+        CoveragePoints {
             kept: Some(Arc::default()),
             is_silent: false,
         }
     }
 
     /// Returns a clone that drops reports if `is_silent` is set.
-    pub fn silenced(&self, is_silent: bool) -> Landmarks {
+    pub fn silenced(&self, is_silent: bool) -> CoveragePoints {
         let kept = self.kept.clone();
-        Landmarks { kept, is_silent }
+        CoveragePoints { kept, is_silent }
     }
 
-    pub fn count(&self, landmark: Landmark) -> u64 {
+    pub fn count(&self, point: CoveragePoint) -> u64 {
         let kept = self.kept.as_deref();
         kept.map_or(0, |kept| {
-            kept.counts[landmark as usize].load(Ordering::Relaxed)
+            kept.counts[point as usize].load(Ordering::Relaxed)
         })
     }
 
-    pub fn reached(&self, landmark: Landmark) {
+    pub fn reached(&self, point: CoveragePoint) {
         if let Some(kept) = &self.kept {
-            kept.counts[landmark as usize].fetch_add(1, Ordering::Relaxed);
+            kept.counts[point as usize].fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -182,7 +182,7 @@ impl Landmarks {
         })
     }
 
-    pub fn report(&self, report: impl FnOnce() -> DamageReport) {
+    pub fn report(&self, report: impl FnOnce() -> CorruptionReport) {
         if let Some(kept) = self.kept.as_ref().filter(|_| !self.is_silent) {
             let mut reports = kept.reports();
             if reports.len() < REPORT_COUNT_MAX {
@@ -211,7 +211,7 @@ impl Landmarks {
     }
 
     /// The reports since the last call.
-    pub fn take_reports(&self) -> Vec<DamageReport> {
+    pub fn take_reports(&self) -> Vec<CorruptionReport> {
         let kept = self.kept.as_deref();
         kept.map_or(Vec::new(), |kept| std::mem::take(&mut *kept.reports()))
     }

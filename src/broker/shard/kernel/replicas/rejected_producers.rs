@@ -13,13 +13,13 @@ use ringlog_formats::log_state::ProducerState;
 
 /// The limit per partition. Beyond it the oldest producer is forgotten, because most of its batches
 /// have arrived by then.
-const REFUSED_PRODUCERS_MAX: usize = 256;
+const REJECTED_PRODUCERS_MAX: usize = 256;
 
 /// The first rejected batch of each producer, oldest first.
 #[derive(Default)]
-pub(in crate::shard) struct RefusedProducers(RefCell<VecDeque<Producer>>);
+pub(in crate::shard) struct RejectedProducers(RefCell<VecDeque<Producer>>);
 
-impl RefusedProducers {
+impl RejectedProducers {
     /// Returns whether a batch follows a rejected first batch of its producer. The client then
     /// sends that batch again, or starts a new epoch. Remembers a first batch that `is_rejected`.
     pub(in crate::shard) fn has_gap(
@@ -28,22 +28,22 @@ impl RefusedProducers {
         known: &ProducerState,
         is_rejected: bool,
     ) -> bool {
-        let mut refused = self.0.borrow_mut();
-        if !is_rejected && refused.is_empty() {
+        let mut rejected = self.0.borrow_mut();
+        if !is_rejected && rejected.is_empty() {
             return false;
         }
         let Some(producer) = producer.filter(|producer| known.get(producer.id).is_none()) else {
             return false;
         };
-        if refused.iter().any(|first| is_behind(first, &producer)) {
+        if rejected.iter().any(|first| comes_after(first, &producer)) {
             return true;
         }
-        refused.retain(|first| first.id != producer.id);
+        rejected.retain(|first| first.id != producer.id);
         if is_rejected {
-            if refused.len() == REFUSED_PRODUCERS_MAX {
-                refused.pop_front();
+            if rejected.len() == REJECTED_PRODUCERS_MAX {
+                rejected.pop_front();
             }
-            refused.push_back(producer);
+            rejected.push_back(producer);
         }
         false
     }
@@ -51,7 +51,7 @@ impl RefusedProducers {
 
 /// Returns whether a batch comes after another one of its producer. Sequences restart in a new
 /// epoch, and wrap to 0 after the largest.
-pub(super) fn is_behind(first: &Producer, producer: &Producer) -> bool {
+pub(super) fn comes_after(first: &Producer, producer: &Producer) -> bool {
     let distance = producer.base_sequence.wrapping_sub(first.base_sequence) & i32::MAX;
     (first.id, first.epoch) == (producer.id, producer.epoch)
         && (1..=i32::MAX / 2).contains(&distance)

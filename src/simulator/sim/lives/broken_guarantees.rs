@@ -1,4 +1,4 @@
-//! A script for each [`BrokenPromise`], and the invariant whose check must then fail.
+//! A script for each [`BrokenGuarantee`], and the invariant whose check must then fail.
 
 use ringlog_storage::log::BrokenJournal;
 
@@ -28,11 +28,11 @@ const WRITE_FEW: Step = write(Write::Batches(10));
 const WRITE_MANY: Step = write(Write::Batches(1_000));
 
 /// Returns the steps between the creation of the topic and the last inspection.
-fn script(promise: BrokenPromise) -> (Vec<Step>, Invariant) {
-    use BrokenPromise as Flag;
+fn script(guarantee: BrokenGuarantee) -> (Vec<Step>, Invariant) {
+    use BrokenGuarantee as Flag;
     let (delete_records, delete_topic) = (Send(Request::DeleteRecords), Send(Request::DeleteTopic));
     let (list_offsets, fetch) = (Send(Request::ListOffsets(30)), Send(Request::Fetch));
-    match promise {
+    match guarantee {
         Flag::LosesTheEnd => (vec![WRITE_FEW], Invariant::Kept),
         Flag::RepeatsDuplicates | Flag::MovesDuplicates => {
             (vec![write(Write::Retry)], Invariant::OriginalOffset)
@@ -87,13 +87,13 @@ fn run(mut script: Script, steps: &[Step]) -> Option<Violation> {
 }
 
 #[test]
-fn each_broken_promise_violates_its_invariant() {
-    for promise in BrokenPromise::ALL {
-        let (steps, invariant) = script(promise);
-        assert_detects(promise, invariant.name(), |seed, broken| {
+fn each_broken_guarantee_violates_its_invariant() {
+    for guarantee in BrokenGuarantee::ALL {
+        let (steps, invariant) = script(guarantee);
+        assert_detects(guarantee, invariant.name(), |seed, broken| {
             // A journal would repair the corrupt segments.
             let mut script = Script::new(seed, &["shard.journal.bytes=0".to_owned()]);
-            script.break_promise(broken);
+            script.break_guarantee(broken);
             run(script, &steps)
         });
     }
@@ -102,7 +102,7 @@ fn each_broken_promise_violates_its_invariant() {
 /// A check that no flag can fail may have stopped working.
 #[test]
 fn every_invariant_has_a_break_flag() {
-    let violated = BrokenPromise::ALL.map(|it| script(it).1);
+    let violated = BrokenGuarantee::ALL.map(|it| script(it).1);
     let unchecked = Invariant::ALL.iter().find(|it| !violated.contains(it));
     assert_eq!(unchecked, None);
 }

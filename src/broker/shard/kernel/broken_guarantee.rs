@@ -15,7 +15,7 @@ use super::replication::BrokenReplication;
 /// A bug injected into a shard. Only tests and the simulator set one, through
 /// [`crate::shard::ShardPlan::instrumented`]; no setting or command can.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum BrokenPromise {
+pub enum BrokenGuarantee {
     /// Startup silently removes the last batch of each log, although it is durable.
     LosesTheEnd,
     /// A retried batch is appended again.
@@ -58,29 +58,29 @@ pub enum BrokenPromise {
     HidesDamage,
 }
 
-impl BrokenPromise {
+impl BrokenGuarantee {
     /// All variants.
-    pub const ALL: [BrokenPromise; 20] = [
-        BrokenPromise::LosesTheEnd,
-        BrokenPromise::RepeatsDuplicates,
-        BrokenPromise::MovesDuplicates,
-        BrokenPromise::AcceptsGaps,
-        BrokenPromise::MiscountsOffsets,
-        BrokenPromise::NamesNoOffset,
-        BrokenPromise::RefusesAtRandom,
-        BrokenPromise::TellsOldEnds,
-        BrokenPromise::FetchesOldEnds,
-        BrokenPromise::KeepsDeletedRecords,
-        BrokenPromise::KeepsDeletedTopics,
-        BrokenPromise::ForgetsSettings,
-        BrokenPromise::ServesUnknownIds,
-        BrokenPromise::SkipsBatches,
-        BrokenPromise::RepeatsBatches,
-        BrokenPromise::FlipsBits,
-        BrokenPromise::NeverReadsCold,
-        BrokenPromise::EndsByItself,
-        BrokenPromise::HidesCuts,
-        BrokenPromise::HidesDamage,
+    pub const ALL: [BrokenGuarantee; 20] = [
+        BrokenGuarantee::LosesTheEnd,
+        BrokenGuarantee::RepeatsDuplicates,
+        BrokenGuarantee::MovesDuplicates,
+        BrokenGuarantee::AcceptsGaps,
+        BrokenGuarantee::MiscountsOffsets,
+        BrokenGuarantee::NamesNoOffset,
+        BrokenGuarantee::RefusesAtRandom,
+        BrokenGuarantee::TellsOldEnds,
+        BrokenGuarantee::FetchesOldEnds,
+        BrokenGuarantee::KeepsDeletedRecords,
+        BrokenGuarantee::KeepsDeletedTopics,
+        BrokenGuarantee::ForgetsSettings,
+        BrokenGuarantee::ServesUnknownIds,
+        BrokenGuarantee::SkipsBatches,
+        BrokenGuarantee::RepeatsBatches,
+        BrokenGuarantee::FlipsBits,
+        BrokenGuarantee::NeverReadsCold,
+        BrokenGuarantee::EndsByItself,
+        BrokenGuarantee::HidesCuts,
+        BrokenGuarantee::HidesDamage,
     ];
 }
 
@@ -88,7 +88,7 @@ impl BrokenPromise {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Broken {
     pub rule: Option<BrokenRule>,
-    pub promise: Option<BrokenPromise>,
+    pub guarantee: Option<BrokenGuarantee>,
     pub cleaning: Option<BrokenCleaning>,
     pub journal: Option<BrokenJournal>,
     pub replication: Option<BrokenReplication>,
@@ -96,7 +96,7 @@ pub struct Broken {
 
 /// Applies the injected bug to a log that has just been opened.
 pub(in crate::shard) async fn at_open(core: &Core, log: &Log) {
-    if core.breaks(BrokenPromise::LosesTheEnd) {
+    if core.breaks(BrokenGuarantee::LosesTheEnd) {
         let last_offset = log.state().log_end_offset - 1;
         // An empty log has nothing to lose, and a failed directory reports its own error.
         drop(log.truncate_to(last_offset).await);
@@ -110,25 +110,25 @@ pub(in crate::shard) fn at_produce(
     log: &Log,
     summary: &mut BatchSummary,
 ) -> Option<ProduceResult> {
-    if core.breaks_one_in(BrokenPromise::RefusesAtRandom, 64) {
+    if core.breaks_one_in(BrokenGuarantee::RefusesAtRandom, 64) {
         return Some(ProduceResult::failed(KafkaErrorCode::INVALID_RECORD, None));
     }
     let state = log.state();
     match state.producers.check_sequence(summary.producer.as_ref()?) {
         SequenceVerdict::New => {}
         SequenceVerdict::Duplicate(_) => {
-            if core.breaks(BrokenPromise::MovesDuplicates) {
+            if core.breaks(BrokenGuarantee::MovesDuplicates) {
                 return Some(ProduceResult {
                     base_offset: state.log_end_offset,
                     ..ProduceResult::failed(KafkaErrorCode::NONE, None)
                 });
             }
-            if core.breaks(BrokenPromise::RepeatsDuplicates) {
+            if core.breaks(BrokenGuarantee::RepeatsDuplicates) {
                 summary.producer = None;
             }
         }
         SequenceVerdict::Refused(_) => {
-            if core.breaks(BrokenPromise::AcceptsGaps) {
+            if core.breaks(BrokenGuarantee::AcceptsGaps) {
                 summary.producer = None;
             }
         }
@@ -141,33 +141,33 @@ pub(in crate::shard) fn at_acknowledgement(core: &Core, outcome: &mut ProduceRes
     if outcome.error.is_error() {
         return;
     }
-    if core.breaks_one_in(BrokenPromise::MiscountsOffsets, 64) {
+    if core.breaks_one_in(BrokenGuarantee::MiscountsOffsets, 64) {
         outcome.base_offset += 1;
     }
-    if core.breaks_one_in(BrokenPromise::NamesNoOffset, 64) {
+    if core.breaks_one_in(BrokenGuarantee::NamesNoOffset, 64) {
         outcome.base_offset = -1;
     }
 }
 
 /// Applies the injected bug to the result of a fetch.
 pub(in crate::shard) fn at_fetch(core: &Core, outcome: &mut PartitionRead) {
-    if core.breaks_one_in(BrokenPromise::FetchesOldEnds, 2) {
+    if core.breaks_one_in(BrokenGuarantee::FetchesOldEnds, 2) {
         outcome.high_watermark -= 1;
     }
     let Some(first) = outcome.records.first_mut() else {
         return;
     };
-    if core.breaks(BrokenPromise::SkipsBatches) {
+    if core.breaks(BrokenGuarantee::SkipsBatches) {
         let header = BatchHeader::parse(first).ok();
         let size = header.map_or(first.len(), |header| header.size_in_bytes());
         if size < first.len() {
             *first = first.slice(size..);
         }
     }
-    if core.breaks(BrokenPromise::RepeatsBatches) {
+    if core.breaks(BrokenGuarantee::RepeatsBatches) {
         *first = with_first_repeated(first).unwrap_or_else(|| first.clone());
     }
-    if core.breaks_one_in(BrokenPromise::FlipsBits, 16) {
+    if core.breaks_one_in(BrokenGuarantee::FlipsBits, 16) {
         let mut flipped = first.to_vec();
         if let Some(last) = flipped.last_mut() {
             *last ^= 1;
