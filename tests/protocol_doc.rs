@@ -126,9 +126,10 @@ fn every_handler_header_matches_the_table() {
         let path = handler_path(row.name);
         let header = head(&path);
         let (min, max) = (row.served.min, row.served.max);
-        let range = match min == max {
-            true => format!("version {min}"),
-            false => format!("versions {min}-{max}"),
+        let range = if min == max {
+            format!("version {min}")
+        } else {
+            format!("versions {min}-{max}")
         };
         let start = format!("{} ({}), {range}: ", row.name, row.key.code());
         assert!(
@@ -168,19 +169,21 @@ fn document() -> String {
             OrderingClass::OnDispatch => "yes",
             OrderingClass::OnReply => "no",
         };
-        let advertised = match row.advertised == row.served {
-            true => String::new(),
-            false => format!(
+        let advertised = if row.advertised == row.served {
+            String::new()
+        } else {
+            format!(
                 " (advertised {}-{})",
                 row.advertised.min, row.advertised.max
-            ),
+            )
         };
         let (key, name) = (row.key.code(), row.name);
         let api = format!("[{name}](../{})", handler_path(name));
         let versions = versions(row);
-        let flexible = match row.flexible_from <= row.served.max {
-            true => row.flexible_from.to_string(),
-            false => "none".to_owned(),
+        let flexible = if row.flexible_from <= row.served.max {
+            row.flexible_from.to_string()
+        } else {
+            "none".to_owned()
         };
         writeln!(
             out,

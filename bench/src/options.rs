@@ -668,18 +668,20 @@ pub(crate) fn idle_partition_count(text: &str) -> Result<usize, String> {
 
 pub(crate) fn record_size(text: &str) -> Result<usize, String> {
     let size: usize = quantity::parse(text)?;
-    match size >= PAYLOAD_SIZE_MIN {
-        true => Ok(size),
-        false => Err(format!(
+    if size >= PAYLOAD_SIZE_MIN {
+        Ok(size)
+    } else {
+        Err(format!(
             "must be at least {PAYLOAD_SIZE_MIN}, the size of the header used for verification"
-        )),
+        ))
     }
 }
 
 pub(crate) fn seconds(text: &str) -> Result<f64, String> {
     let seconds = parse_seconds(text)?;
-    match (0.0..=f64::from(DAYS_MAX * 86_400)).contains(&seconds) {
-        true => Ok(seconds),
-        false => Err(format!("must be between 0 and {DAYS_MAX} days")),
+    if (0.0..=f64::from(DAYS_MAX * 86_400)).contains(&seconds) {
+        Ok(seconds)
+    } else {
+        Err(format!("must be between 0 and {DAYS_MAX} days"))
     }
 }

@@ -42,9 +42,12 @@ pub(crate) fn builder(url: &Url, may_use_proxy: bool) -> ClientBuilder {
 
 /// Returns the response's status and text. Errors omit the URL, which can hold a token.
 pub(crate) async fn send(request: RequestBuilder, size_max: usize) -> Result<(StatusCode, String)> {
-    let cause = |error: reqwest::Error| match error.is_timeout() {
-        true => anyhow!("no response within {} s", TIMEOUT.as_secs()),
-        false => anyhow!("{}", anyhow!(error.without_url()).root_cause()),
+    let cause = |error: reqwest::Error| {
+        if error.is_timeout() {
+            anyhow!("no response within {} s", TIMEOUT.as_secs())
+        } else {
+            anyhow!("{}", anyhow!(error.without_url()).root_cause())
+        }
     };
     let mut response = request.send().await.map_err(cause)?;
     let mut body = Vec::new();

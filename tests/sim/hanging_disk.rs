@@ -214,9 +214,10 @@ fn who_reads_from_both_disks_gets_what_is_on_the_one_that_works() {
             let listed = client.frames.call(LIST_OFFSETS_VERSION, &request);
             let listed = reactor.timeout(patience, listed).await.expect("an answer");
             for partition in &listed.topics[0].partitions {
-                let expected = match partition.partition_index == works {
-                    true => (ErrorCode::None.code(), 0),
-                    false => (ErrorCode::RequestTimedOut.code(), -1),
+                let expected = if partition.partition_index == works {
+                    (ErrorCode::None.code(), 0)
+                } else {
+                    (ErrorCode::RequestTimedOut.code(), -1)
                 };
                 assert_eq!((partition.error_code, partition.offset), expected);
             }

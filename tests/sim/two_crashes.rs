@@ -273,16 +273,15 @@ fn deletion_and_loss_of_power((seed, steps): (u64, u64), remains: &mut Remains) 
             .collect::<Vec<_>>()
     });
     let has = |wanted: &str| names.iter().any(|name| name == wanted);
-    match names.is_empty() {
-        true => remains.gone += 1,
-        false => {
-            let is_whole = has("partition.metadata") && has("00000000000000000000.log");
-            assert!(
-                is_whole,
-                "seed {seed}, {steps} steps: only {names:?} is left"
-            );
-            remains.whole += 1;
-        }
+    if names.is_empty() {
+        remains.gone += 1
+    } else {
+        let is_whole = has("partition.metadata") && has("00000000000000000000.log");
+        assert!(
+            is_whole,
+            "seed {seed}, {steps} steps: only {names:?} is left"
+        );
+        remains.whole += 1;
     }
 }
 

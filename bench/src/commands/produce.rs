@@ -182,12 +182,13 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
         });
     let idle = Vec::from_iter(run.idle_topics().into_iter().map(|(name, _)| name));
     let outcome = delete_topics_after(outcome, target, &idle);
-    let (loaded, verified) = match args.keep {
-        true => outcome.with_context(|| match &run.topics[..] {
+    let (loaded, verified) = if args.keep {
+        outcome.with_context(|| match &run.topics[..] {
             [topic] => format!("the run failed; topic `{topic}` is kept"),
             topics => format!("the run failed; topics {} are kept", topics.join(", ")),
-        })?,
-        false => delete_topics_after(outcome, target, &run.topics)?,
+        })?
+    } else {
+        delete_topics_after(outcome, target, &run.topics)?
     };
     let mut report = run.report(target, loaded);
     (report.replication_factor, report.is_external) = (Some(factor), true);

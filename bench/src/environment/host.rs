@@ -275,9 +275,10 @@ impl CpuMeter {
                 continue;
             }
             // Asked each time: a new thread has its parent's name for a moment.
-            match self.broker == BrokerCpu::Embedded && is_of_embedded_broker(thread) {
-                true => self.broker_ticks += ticks - before,
-                false => self.client_ticks += ticks - before,
+            if self.broker == BrokerCpu::Embedded && is_of_embedded_broker(thread) {
+                self.broker_ticks += ticks - before
+            } else {
+                self.client_ticks += ticks - before
             }
         }
     }

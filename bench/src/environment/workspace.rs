@@ -50,9 +50,10 @@ impl Base {
     /// Creates `chosen`, or else the default: `target/bench-data` if `target` exists, otherwise
     /// `bench-data`, or a directory in the user's cache if the current one is not writable.
     pub(crate) fn create(chosen: Option<&Path>) -> Result<Base> {
-        let local = match Path::new("target").is_dir() {
-            true => Path::new("target/bench-data"),
-            false => Path::new("bench-data"),
+        let local = if Path::new("target").is_dir() {
+            Path::new("target/bench-data")
+        } else {
+            Path::new("bench-data")
         };
         let path = match chosen {
             Some(path) => path.to_owned(),
@@ -240,10 +241,12 @@ pub(crate) fn free_bytes(path: &Path) -> Result<u64> {
         .with_context(|| format!("cannot determine the free space of {}", path.display()))?;
     let free = space.blocks_available() * space.fragment_size();
     // A tmpfs can be larger than the available memory, and one without a limit reports no size.
-    Ok(match is_in_memory(path) {
-        true if space.blocks() == 0 => host::available_memory_bytes(),
-        true => free.min(host::available_memory_bytes()),
-        false => free,
+    Ok(if !is_in_memory(path) {
+        free
+    } else if space.blocks() == 0 {
+        host::available_memory_bytes()
+    } else {
+        free.min(host::available_memory_bytes())
     })
 }
 

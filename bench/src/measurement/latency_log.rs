@@ -184,9 +184,10 @@ impl LatencyLog {
         let count = self.interval_count(elapsed);
         (0..count).map(move |index| {
             let start = self.interval * index as u32;
-            let (end, length) = match index + 1 == count {
-                true => (self.intervals.len(), elapsed.saturating_sub(start)),
-                false => (index + 1, self.interval),
+            let (end, length) = if index + 1 == count {
+                (self.intervals.len(), elapsed.saturating_sub(start))
+            } else {
+                (index + 1, self.interval)
             };
             let mut histogram = Histogram::new_from(&self.histogram);
             for (ns, count) in self.intervals[index..end].iter().flatten() {

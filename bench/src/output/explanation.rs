@@ -311,9 +311,10 @@ fn producer_wait(batched: Batched) -> String {
 }
 
 fn consumer_wait(end_to_end_us: f64, record_us: f64) -> String {
-    let remark = match record_us >= MOST * end_to_end_us {
-        true => "producing accounts for most of that",
-        false => "most of that passes after the acknowledgement, in fetching or as consumer lag",
+    let remark = if record_us >= MOST * end_to_end_us {
+        "producing accounts for most of that"
+    } else {
+        "most of that passes after the acknowledgement, in fetching or as consumer lag"
     };
     format!(
         "End to end, p99.9 is {}; {remark}.",

@@ -37,9 +37,10 @@ impl Alerts {
     pub(crate) async fn load(&self, store: &Store) -> Result<(), StoreError> {
         let mut is_loaded = self.is_loaded.lock().await;
         let settings = Arc::new(store.alert_settings().await?);
-        let open = match *is_loaded {
-            true => Vec::new(),
-            false => store.open_alerts().await?,
+        let open = if *is_loaded {
+            Vec::new()
+        } else {
+            store.open_alerts().await?
         };
         let mut state = self.state();
         state.settings = settings;

@@ -22,9 +22,10 @@ impl KafkaError {
         }
         let error = KafkaErrorCode::from_code(code);
         let message = format!("{}: {error}", subject());
-        Err(match error.is_retriable() {
-            true => KafkaError::Unavailable(message),
-            false => KafkaError::Rejected(message),
+        Err(if error.is_retriable() {
+            KafkaError::Unavailable(message)
+        } else {
+            KafkaError::Rejected(message)
         })
     }
 }
@@ -33,9 +34,10 @@ impl From<ClientError> for KafkaError {
     fn from(error: ClientError) -> KafkaError {
         let is_unknown = error.kafka_code() == Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         let has_expired = matches!(error, ClientError::DeliveryTimeout { .. });
-        match (error.is_retriable() && !is_unknown) || has_expired {
-            true => KafkaError::Unavailable(error.to_string()),
-            false => KafkaError::Rejected(error.to_string()),
+        if (error.is_retriable() && !is_unknown) || has_expired {
+            KafkaError::Unavailable(error.to_string())
+        } else {
+            KafkaError::Rejected(error.to_string())
         }
     }
 }

@@ -46,9 +46,10 @@ impl Rate {
         // Dividing by the weight of all observations removes the bias towards the initial zero.
         let share = weight(seconds) / weight(observed);
         let value = self.value + share * (amount.max(0.0) / seconds - self.value);
-        let idle = match amount > 0.0 {
-            true => 0.0,
-            false => f64::from(self.idle_seconds) + seconds,
+        let idle = if amount > 0.0 {
+            0.0
+        } else {
+            f64::from(self.idle_seconds) + seconds
         };
         Rate {
             value: if idle >= IDLE_SECONDS { 0.0 } else { value },

@@ -216,9 +216,10 @@ fn fetched(topic: &Arc<str>, offset: Offset, data: PartitionData, is_stable: boo
         topic: Arc::clone(topic),
         partition: data.partition_index,
         fetch_offset: offset,
-        end_offset: match is_stable {
-            true => data.last_stable_offset,
-            false => data.high_watermark,
+        end_offset: if is_stable {
+            data.last_stable_offset
+        } else {
+            data.high_watermark
         },
         error_code: data.error_code,
         batches: data.records.unwrap_or_default(),

@@ -200,9 +200,10 @@ fn set_rates(partition: &mut Partition, earlier: &Partition, seconds: f64) {
         && partition.local_start_offset == earlier.local_start_offset
         && partition.leader == earlier.leader
         && partition.size >= earlier.size;
-    let bytes = match has_only_grown {
-        true => (partition.size - earlier.size) as f64,
-        false => records * partition.size as f64 / partition.local_records().max(1) as f64,
+    let bytes = if has_only_grown {
+        (partition.size - earlier.size) as f64
+    } else {
+        records * partition.size as f64 / partition.local_records().max(1) as f64
     };
     partition.records_per_second = earlier.records_per_second.updated(records, seconds);
     partition.bytes_per_second = earlier.bytes_per_second.updated(bytes, seconds);

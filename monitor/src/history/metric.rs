@@ -81,9 +81,10 @@ impl Metric {
 
     /// `snapshots` is the number of successful snapshots in the same step.
     pub(super) fn value(self, summary: Summary, snapshots: f64) -> Option<f64> {
-        let count = match self.is_sparse() {
-            true => snapshots.max(summary.samples),
-            false => summary.samples,
+        let count = if self.is_sparse() {
+            snapshots.max(summary.samples)
+        } else {
+            summary.samples
         };
         (count > 0.0).then(|| match self.reduction {
             Mean | SparseMean => summary.total / count,

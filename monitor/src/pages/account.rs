@@ -42,9 +42,10 @@ async fn home(cx: Context) -> Response {
 /// Returns `url` if it is a path on this site, and otherwise the home page.
 pub(super) fn local_url(url: &str) -> &str {
     let is_plain = url.bytes().all(|b| b.is_ascii_graphic() && b != b'\\');
-    match is_plain && url.starts_with('/') && !url.starts_with("//") {
-        true => url,
-        false => "/",
+    if is_plain && url.starts_with('/') && !url.starts_with("//") {
+        url
+    } else {
+        "/"
     }
 }
 

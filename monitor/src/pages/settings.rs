@@ -113,13 +113,12 @@ pub(super) async fn change(
     let is_public = known
         .iter()
         .any(|it| it.name == change.name && !it.is_sensitive);
-    let (edit, detail) = match change.reset {
-        true => (ConfigEdit::Delete, format!("reset {}", change.name)),
-        false => {
-            let shown = if is_public { &change.value } else { "(hidden)" };
-            let edit = ConfigEdit::Set(change.value.clone());
-            (edit, format!("{}={shown}", change.name))
-        }
+    let (edit, detail) = if change.reset {
+        (ConfigEdit::Delete, format!("reset {}", change.name))
+    } else {
+        let shown = if is_public { &change.value } else { "(hidden)" };
+        let edit = ConfigEdit::Set(change.value.clone());
+        (edit, format!("{}={shown}", change.name))
     };
     let edits = [(change.name.clone(), edit)];
     let altered = target.clone();

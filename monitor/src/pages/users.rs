@@ -41,9 +41,10 @@ async fn list(cx: Context) -> Result<Response> {
 }
 
 async fn checked_hash(password: &str) -> Result<String> {
-    match is_acceptable_password(password) {
-        true => Ok(hash_password(password).await),
-        false => Err(Error::invalid("users.password_rule")),
+    if is_acceptable_password(password) {
+        Ok(hash_password(password).await)
+    } else {
+        Err(Error::invalid("users.password_rule"))
     }
 }
 

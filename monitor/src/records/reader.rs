@@ -51,9 +51,10 @@ impl Reader {
 
     /// Returns the offsets that can be read now.
     pub(crate) async fn ranges(&self, partitions: &[PartitionIndex]) -> Result<Ranges, KafkaError> {
-        let end = match self.limits.is_committed_only {
-            true => LAST_STABLE,
-            false => LATEST,
+        let end = if self.limits.is_committed_only {
+            LAST_STABLE
+        } else {
+            LATEST
         };
         let (starts, ends) = (
             self.offsets(partitions, EARLIEST),

@@ -364,9 +364,10 @@ fn authorize(action: AuthAction<'_>, topics: &BTreeSet<String>) -> Authorization
         }
         _ => false,
     };
-    match is_allowed {
-        true => Authorization::Allow,
-        false => Authorization::Deny,
+    if is_allowed {
+        Authorization::Allow
+    } else {
+        Authorization::Deny
     }
 }
 

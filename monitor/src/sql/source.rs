@@ -81,12 +81,13 @@ impl Source for TopicSource {
             })?;
             has_advanced |= std::mem::replace(&mut range.start, next) < next;
         }
-        match has_advanced {
-            true => Ok(records),
-            false => Err(KafkaError::Unavailable(format!(
+        if has_advanced {
+            Ok(records)
+        } else {
+            Err(KafkaError::Unavailable(format!(
                 "the brokers returned no records of topic `{}`; try again",
                 self.reader.topic().name
-            ))),
+            )))
         }
     }
 }

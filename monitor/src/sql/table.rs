@@ -142,9 +142,10 @@ impl Cursor {
             self.topic.meter.count(&records);
             for record in &records {
                 let count = self.late_counts.entry(record.partition).or_default();
-                *count = match record.timestamp > self.time_max {
-                    true => *count + 1,
-                    false => 0,
+                *count = if record.timestamp > self.time_max {
+                    *count + 1
+                } else {
+                    0
                 };
             }
             let is_past = |index: &_| self.late_counts.get(index) >= Some(&LATE_RECORDS_MAX);

@@ -243,9 +243,10 @@ impl Context {
                 _ => query.0.insert(name.to_owned(), value.to_owned()),
             };
         }
-        match query.0.is_empty() {
-            true => self.path.clone(),
-            false => format!("{}?{}", self.path, query.encode()),
+        if query.0.is_empty() {
+            self.path.clone()
+        } else {
+            format!("{}?{}", self.path, query.encode())
         }
     }
 
@@ -280,9 +281,10 @@ impl Context {
 impl Context {
     /// Responds with the page, or under `/api/` with its fields as JSON.
     pub(crate) fn render(&self, page: &(impl Template + Serialize)) -> Result<Response> {
-        match self.is_api {
-            true => Ok(Json(page).into_response()),
-            false => Ok(Html(page.render().map_err(Error::internal)?).into_response()),
+        if self.is_api {
+            Ok(Json(page).into_response())
+        } else {
+            Ok(Html(page.render().map_err(Error::internal)?).into_response())
         }
     }
 
@@ -295,17 +297,19 @@ impl Context {
         {
             self.app.auth.swap_notice(session, Some(message));
         }
-        match self.is_api || self.is_scripted {
-            true => Ok(body.into_response()),
-            false => Ok(Redirect::to(location).into_response()),
+        if self.is_api || self.is_scripted {
+            Ok(body.into_response())
+        } else {
+            Ok(Redirect::to(location).into_response())
         }
     }
 
     /// Checks the name that a user typed to confirm a destructive action.
     pub(crate) fn confirm(&self, typed: &str, name: &str) -> Result<()> {
-        match typed == name {
-            true => Ok(()),
-            false => Err(Error::invalid("error.confirm").with(name)),
+        if typed == name {
+            Ok(())
+        } else {
+            Err(Error::invalid("error.confirm").with(name))
         }
     }
 

@@ -44,11 +44,12 @@ pub(super) async fn guard(State(app): State<Arc<App>>, request: Request, next: N
             parts.extensions.insert(cx.clone());
             let is_change = !parts.method.is_safe();
             let handler = next.run(Request::from_parts(parts, Body::empty()));
-            match is_change {
+            if is_change {
                 // A change and its audit entry must finish even if the client disconnects.
-                true => (tokio::spawn(handler).await)
-                    .unwrap_or_else(|error| Error::internal(error).into_response()),
-                false => handler.await,
+                (tokio::spawn(handler).await)
+                    .unwrap_or_else(|error| Error::internal(error).into_response())
+            } else {
+                handler.await
             }
         }
     };
@@ -128,9 +129,10 @@ async fn read_fields(parts: &Parts, body: Body, size_max: usize) -> Result<Field
         .map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "error.timeout"))?
         .map_err(|_| too_large.with(size_max >> 10))?;
     let is_json = header_text(&parts.headers, "content-type").starts_with("application/json");
-    match is_json && !bytes.is_empty() {
-        true => Fields::from_json(&bytes),
-        false => Ok(Fields::from_form(&bytes)),
+    if is_json && !bytes.is_empty() {
+        Fields::from_json(&bytes)
+    } else {
+        Ok(Fields::from_form(&bytes))
     }
 }
 

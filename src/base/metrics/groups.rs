@@ -38,9 +38,10 @@ impl GroupScrape {
         {
             let topics: usize = group.lags.iter().map(|(topic, _)| topic.len()).sum();
             self.size += (2 + group.lags.len()) * (SAMPLE_SIZE + group.group_id.len()) + topics;
-            match self.size <= SAMPLES_SIZE_MAX {
-                true => self.groups.push(group),
-                false => self.omitted_count += 1,
+            if self.size <= SAMPLES_SIZE_MAX {
+                self.groups.push(group)
+            } else {
+                self.omitted_count += 1
             }
         }
         self.omitted_count += groups.len();

@@ -371,9 +371,10 @@ impl<'a> Walk<'a> {
             let length = self.varint(field)?;
             return Ok(length.checked_sub(1).map(|length| length as usize));
         }
-        let length = match wide {
-            true => self.int32(field)?,
-            false => i32::from(self.int16(field)?),
+        let length = if wide {
+            self.int32(field)?
+        } else {
+            i32::from(self.int16(field)?)
         };
         match usize::try_from(length) {
             Ok(length) => Ok(Some(length)),

@@ -42,9 +42,10 @@ impl<'a> RepairedBody<'a> {
     pub(super) fn replace_string(&mut self, field: Range<usize>, text: &[u8], is_compact: bool) {
         self.skip(field);
         let text = decode_lossy(text);
-        match is_compact {
-            true => self.copy.extend(varint(text.len() as u32 + 1)),
-            false => self.copy.extend((text.len() as i16).to_be_bytes()),
+        if is_compact {
+            self.copy.extend(varint(text.len() as u32 + 1))
+        } else {
+            self.copy.extend((text.len() as i16).to_be_bytes())
         }
         self.copy.extend_from_slice(text.as_bytes());
     }

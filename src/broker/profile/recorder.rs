@@ -198,9 +198,10 @@ impl Recorder {
         owners: Rc<RefCell<OwnerTable>>,
         is_enabled: bool,
     ) -> Recorder {
-        let start = match is_enabled {
-            true => Monotonic(0),
-            false => Monotonic::MAX,
+        let start = if is_enabled {
+            Monotonic(0)
+        } else {
+            Monotonic::MAX
         };
         let thread = ThreadClock::new(reactor);
         if is_enabled {

@@ -240,9 +240,10 @@ fn accept(
     ];
     let lifetime = limits.into_iter().flatten().min();
     let lifetime = lifetime.map(|time| time.min(SESSION_TIME_MAX));
-    let counter = match session.has_principal() {
-        true => Counter::Reauthentications,
-        false => Counter::AuthenticationsSucceeded,
+    let counter = if session.has_principal() {
+        Counter::Reauthentications
+    } else {
+        Counter::AuthenticationsSucceeded
     };
     let principal = format!("User:{user}");
     if !session.begin(&principal, lifetime.map(|time| node.reactor.now() + time)) {

@@ -162,11 +162,14 @@ impl Broker {
         let (sender, result) = mpsc::channel();
         self.snapshot_requests.put(call(sender));
         let result = result.recv_timeout(SNAPSHOT_TIME_MAX);
-        result.unwrap_or_else(|_| match self.stop.is_set() {
-            true => Err(stopping()),
-            false => Err(ProfileError::Unavailable(format!(
-                "the shards did not respond in {SNAPSHOT_TIME_MAX:?}"
-            ))),
+        result.unwrap_or_else(|_| {
+            if self.stop.is_set() {
+                Err(stopping())
+            } else {
+                Err(ProfileError::Unavailable(format!(
+                    "the shards did not respond in {SNAPSHOT_TIME_MAX:?}"
+                )))
+            }
         })
     }
 

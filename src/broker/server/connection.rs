@@ -555,9 +555,10 @@ async fn read_requests(
             on_disconnect,
             clock,
             ordering,
-        } = match state.session.is_authenticated() {
-            true => dispatching.await?,
-            false => Box::pin(paced(node, &state.session, dispatching)).await?,
+        } = if state.session.is_authenticated() {
+            dispatching.await?
+        } else {
+            Box::pin(paced(node, &state.session, dispatching)).await?
         };
         state.follow_exchange(node);
         state.check_not_revoked()?;

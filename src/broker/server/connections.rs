@@ -207,10 +207,12 @@ impl Connections {
             node.reactor.sleep(REAP_INTERVAL).await;
             transfer::sample(node, self.inner.open.borrow().values().map(Rc::as_ref));
             let now = node.reactor.now();
-            let spared_size_max = match others_waited {
-                false => SMALL_REQUEST_SIZE_MAX,
-                true if self.is_little_enough(node) => 0,
-                true => NEGLIGIBLE_SIZE_MAX,
+            let spared_size_max = if !others_waited {
+                SMALL_REQUEST_SIZE_MAX
+            } else if self.is_little_enough(node) {
+                0
+            } else {
+                NEGLIGIBLE_SIZE_MAX
             };
             let mut overdue: Vec<_> = {
                 let open = self.inner.open.borrow();

@@ -63,9 +63,10 @@ pub(super) async fn listen(
         return Ok(None);
     };
     let (host, port) = (&wanted.address.host, wanted.address.port);
-    let wait_max = match wanted.is_required {
-        true => bind::PORT_WAIT_MAX,
-        false => Duration::ZERO,
+    let wait_max = if wanted.is_required {
+        bind::PORT_WAIT_MAX
+    } else {
+        Duration::ZERO
     };
     let buffers = SocketBuffers::default();
     match bind::bind(reactor, (host, port), buffers, wait_max).await {

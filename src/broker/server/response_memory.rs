@@ -93,9 +93,10 @@ impl ResponseMemory {
 
     /// Returns how much of `size` a reader may reserve for a read.
     pub(super) fn allowed(&self, size: usize, is_follower: bool) -> usize {
-        match is_follower {
-            true => size,
-            false => size.min(self.records.spare(FOLLOWER_EIGHTHS)),
+        if is_follower {
+            size
+        } else {
+            size.min(self.records.spare(FOLLOWER_EIGHTHS))
         }
     }
 

@@ -151,9 +151,10 @@ impl Session {
             peer,
             is_on_controller: false,
             security,
-            phase: Cell::new(match has_sasl {
-                true => Phase::Handshake,
-                false => Phase::Authenticated,
+            phase: Cell::new(if has_sasl {
+                Phase::Handshake
+            } else {
+                Phase::Authenticated
             }),
             exchange: RefCell::new(None),
             mechanism: OnceCell::new(),

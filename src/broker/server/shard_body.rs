@@ -300,9 +300,10 @@ async fn open(
     let loaded = loader.broker().await?;
     let security = plan.security.get_or_init(|| loaded);
     let claimed = shard.claim(&plan.shards).await?;
-    let (inter_broker, quorum) = match claimed.is_cluster() {
-        true => loader.cluster(&security.audit).await?,
-        false => Default::default(),
+    let (inter_broker, quorum) = if claimed.is_cluster() {
+        loader.cluster(&security.audit).await?
+    } else {
+        Default::default()
     };
     let wanted = plan.config.cluster().controller_listener;
     let mut controller_listener = None;

@@ -577,9 +577,10 @@ pub(super) fn check_controller(
     mut codes: impl Iterator<Item = i16>,
 ) -> Result<(), ClientError> {
     let moved = KafkaErrorCode::NOT_CONTROLLER.code();
-    match codes.any(|code| code == moved) {
-        true => ClientError::check(moved, || what.into(), None),
-        false => Ok(()),
+    if codes.any(|code| code == moved) {
+        ClientError::check(moved, || what.into(), None)
+    } else {
+        Ok(())
     }
 }
 

@@ -259,9 +259,10 @@ pub(super) fn has_changed(
     subject: impl FnOnce() -> String,
     message: &Option<StrBytes>,
 ) -> Result<bool, ClientError> {
-    match code == not_needed.code() {
-        true => Ok(false),
-        false => ClientError::check(code, subject, text(message)).map(|()| true),
+    if code == not_needed.code() {
+        Ok(false)
+    } else {
+        ClientError::check(code, subject, text(message)).map(|()| true)
     }
 }
 

@@ -176,9 +176,10 @@ impl Coordinator {
         let client = &self.inner.client;
         let (node, address) = self.look_up().await?;
         let is_in_metadata = client.view().brokers.get(&node) == Some(&address);
-        let connection = match self.inner.is_shared && is_in_metadata {
-            true => client.connection(node).await?,
-            false => client.open_address(&address).await?,
+        let connection = if self.inner.is_shared && is_in_metadata {
+            client.connection(node).await?
+        } else {
+            client.open_address(&address).await?
         };
         let link = Link {
             node,
@@ -193,9 +194,10 @@ impl Coordinator {
         let connection = self.inner.client.any_connection().await?;
         let version = connection.version_of::<FindCoordinatorRequest>(i16::MAX)?;
         let key = self.inner.key.clone();
-        let request = match version >= BATCHED_LOOKUP_FROM {
-            true => FindCoordinatorRequest::default().with_coordinator_keys(vec![key]),
-            false => FindCoordinatorRequest::default().with_key(key),
+        let request = if version >= BATCHED_LOOKUP_FROM {
+            FindCoordinatorRequest::default().with_coordinator_keys(vec![key])
+        } else {
+            FindCoordinatorRequest::default().with_key(key)
         };
         let request = request.with_key_type(self.inner.key_type as i8);
         let mut found = connection.call(version, &request).await?;

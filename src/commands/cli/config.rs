@@ -161,9 +161,10 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
         entries.retain(|entry| entry.source != Some(ConfigSource::Default));
     }
     for entry in &entries {
-        match args.json {
-            true => writeln!(out, "{}", entry_json(entry))?,
-            false => writeln!(out, "{}", line(&target, entry))?,
+        if args.json {
+            writeln!(out, "{}", entry_json(entry))?
+        } else {
+            writeln!(out, "{}", line(&target, entry))?
         }
     }
     Ok(())
@@ -171,9 +172,10 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
 
 /// Formats `key=value`, its source and its other synonyms.
 fn line(target: &ConfigTarget, entry: &ConfigEntry) -> String {
-    let value = entry.value.as_deref().unwrap_or(match entry.is_sensitive {
-        true => "(hidden)",
-        false => "(not set)",
+    let value = entry.value.as_deref().unwrap_or(if entry.is_sensitive {
+        "(hidden)"
+    } else {
+        "(not set)"
     });
     let mut line = format!("{}={value}\t{}", entry.name, source_name(entry.source));
     let others = entry.synonyms.iter().skip(1).map(|synonym| {

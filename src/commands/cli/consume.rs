@@ -465,9 +465,10 @@ impl Printer<'_> {
             let written = format.print(out, &fetched.topic, fetched.partition, record);
             printed = written.map(|()| {
                 *printed_count += 1;
-                match self.count_max == Some(*printed_count) {
-                    true => ControlFlow::Break(()),
-                    false => ControlFlow::Continue(()),
+                if self.count_max == Some(*printed_count) {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
                 }
             });
             match printed {

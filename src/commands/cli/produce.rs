@@ -263,9 +263,10 @@ impl Deliveries {
     fn told(&self, is_all_sent: bool) -> String {
         let (delivered, failed) = (self.delivered_count, self.lost_count);
         let counts = format!("records delivered: {delivered}, failed: {failed}");
-        match is_all_sent {
-            true => counts,
-            false => format!("{counts}; the rest of the input was not sent"),
+        if is_all_sent {
+            counts
+        } else {
+            format!("{counts}; the rest of the input was not sent")
         }
     }
 

@@ -84,9 +84,10 @@ impl SimArgs {
 
     /// The command that replays a seed of the single broker.
     fn command(&self, options: &SeedOptions) -> String {
-        match self.transactions {
-            true => options.command() + " --transactions",
-            false => options.command(),
+        if self.transactions {
+            options.command() + " --transactions"
+        } else {
+            options.command()
         }
     }
 }
@@ -104,9 +105,10 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
     for seed in args.selected_seeds()? {
         let options = args.options(seed);
         exit_on_panic(args, options);
-        let outcome = match args.transactions {
-            true => run_transaction_seed(&options),
-            false => run_seed(&options),
+        let outcome = if args.transactions {
+            run_transaction_seed(&options)
+        } else {
+            run_seed(&options)
         };
         tally.merge(&outcome.tally);
         if let (Some(path), Some(trace)) = (&args.trace, &outcome.trace) {

@@ -250,9 +250,10 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
     let names: Vec<&str> = args.topics.iter().map(String::as_str).collect();
     let names = (!names.is_empty()).then_some(&names[..]);
     let described = admin.describe_topics(names).await?;
-    let sizes = match args.sizes || args.table {
-        true => Some(Sizes::ask(admin).await?),
-        false => None,
+    let sizes = if args.sizes || args.table {
+        Some(Sizes::ask(admin).await?)
+    } else {
+        None
     };
     let mut rows = Vec::new();
     for topic in &described {

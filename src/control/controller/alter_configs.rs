@@ -251,12 +251,13 @@ fn check_names(change: &ConfigChange) -> Result<(), ApiError> {
         .filter(|(_, is_without)| *is_without)
         .map(|(name, _)| *name)
         .collect();
-    match without.is_empty() {
-        true => Ok(()),
-        false => Err(invalid(format!(
+    if without.is_empty() {
+        Ok(())
+    } else {
+        Err(invalid(format!(
             "Null value not supported for : {}",
             without.join(", ")
-        ))),
+        )))
     }
 }
 
@@ -289,9 +290,10 @@ fn operate(
             let current = wanted.get(name).map(String::as_str);
             let items = items(current.or(key.default).unwrap_or_default());
             let given = self::items(&value);
-            let items = match appends {
-                true => appended(items, given),
-                false => subtracted(items, &given),
+            let items = if appends {
+                appended(items, given)
+            } else {
+                subtracted(items, &given)
             };
             wanted.insert(name.clone(), items.join(","));
         }

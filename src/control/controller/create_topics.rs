@@ -33,12 +33,13 @@ impl Controller {
         let mut records = Vec::new();
         let mut results = Vec::new();
         for topic in topics {
-            let created = match refuse_all {
-                true => Err(ApiError(
+            let created = if refuse_all {
+                Err(ApiError(
                     KafkaErrorCode::POLICY_VIOLATION,
                     "Excessively large number of partitions per request.".to_owned(),
-                )),
-                false => self.create_topic(&topic, &mut records, &mut placer),
+                ))
+            } else {
+                self.create_topic(&topic, &mut records, &mut placer)
             };
             results.push(created.unwrap_or_else(|ApiError(error, message)| {
                 CreateTopicResult::error(&topic.name, error, message)
@@ -93,12 +94,13 @@ impl Controller {
                 continue;
             }
             let topic = self.auto_created(name, topic_id);
-            let created = match self.too_many_records(&topic, records.len()) {
-                true => Err(ApiError(
+            let created = if self.too_many_records(&topic, records.len()) {
+                Err(ApiError(
                     KafkaErrorCode::POLICY_VIOLATION,
                     "Excessively large number of partitions per request.".to_owned(),
-                )),
-                false => self.create_topic(&topic, &mut records, &mut placer),
+                ))
+            } else {
+                self.create_topic(&topic, &mut records, &mut placer)
             };
             results.push(created.unwrap_or_else(|ApiError(error, message)| {
                 CreateTopicResult::error(&topic.name, error, message)

@@ -13,16 +13,15 @@ use super::request::{
 impl Controller {
     pub(super) fn delete_topics(&self, request: DeleteTopics) -> Decision {
         let mut records = Vec::new();
-        let results = match self.config.delete_topic_enable {
-            true => {
-                let references = distinct(request.topics);
-                let doubly = self.named_both_ways(&references);
-                let each = references.into_iter().filter_map(|(reference, repeated)| {
-                    self.delete_topic(reference, repeated, &doubly, &mut records)
-                });
-                each.collect()
-            }
-            false => request.topics.into_iter().map(deletion_disabled).collect(),
+        let results = if self.config.delete_topic_enable {
+            let references = distinct(request.topics);
+            let doubly = self.named_both_ways(&references);
+            let each = references.into_iter().filter_map(|(reference, repeated)| {
+                self.delete_topic(reference, repeated, &doubly, &mut records)
+            });
+            each.collect()
+        } else {
+            request.topics.into_iter().map(deletion_disabled).collect()
         };
         Decision {
             records,
@@ -102,17 +101,18 @@ impl Controller {
 }
 
 fn unknown(reference: TopicReference) -> DeleteTopicResult {
-    match reference.topic_id == TopicId::ZERO {
-        true => deletion_failed(
+    if reference.topic_id == TopicId::ZERO {
+        deletion_failed(
             reference,
             KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             "This server does not host this topic-partition.",
-        ),
-        false => deletion_failed(
+        )
+    } else {
+        deletion_failed(
             reference,
             KafkaErrorCode::UNKNOWN_TOPIC_ID,
             "This server does not host this topic ID.",
-        ),
+        )
     }
 }
 

@@ -81,9 +81,10 @@ pub(super) fn put_entries<'a>(
         out.put_u64(entry.index);
         out.put_u64(entry.term);
         out.put_u8(u8::from(is_membership(entry)));
-        match is_membership(entry) {
-            true => put_blob(out, &entry.context),
-            false => put_blob(out, &entry.data),
+        if is_membership(entry) {
+            put_blob(out, &entry.context)
+        } else {
+            put_blob(out, &entry.data)
         }
     }
 }

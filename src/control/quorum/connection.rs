@@ -84,9 +84,10 @@ impl Incoming {
         // The copy keeps an entry in the log from holding on to the whole read buffer.
         let body = Bytes::copy_from_slice(&self.buffer[..size]);
         self.buffer.advance(size);
-        match crc32c::crc32c_append(u32::from(kind), &body) == checksum {
-            true => Ok((kind, body)),
-            false => Err(ProtocolError::Checksum.into()),
+        if crc32c::crc32c_append(u32::from(kind), &body) == checksum {
+            Ok((kind, body))
+        } else {
+            Err(ProtocolError::Checksum.into())
         }
     }
 

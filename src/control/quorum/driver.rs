@@ -156,9 +156,10 @@ impl Node {
         self.set_applied(index);
         let proposal = self.proposals.borrow_mut().remove(&index);
         if let Some(proposal) = proposal {
-            proposal.sender.send(match proposal.term == entry.term {
-                true => Ok(index),
-                false => Err(QuorumError::NotLeader),
+            proposal.sender.send(if proposal.term == entry.term {
+                Ok(index)
+            } else {
+                Err(QuorumError::NotLeader)
             });
         }
         Ok(())
@@ -226,9 +227,10 @@ impl Node {
             return Ok(());
         }
         // A broker-only node never stores or sends a snapshot.
-        let (state, kept_weight) = match self.options.config.is_controller {
-            true => (application.snapshot(), self.log_weight_max() / 2),
-            false => (bytes::Bytes::new(), 0),
+        let (state, kept_weight) = if self.options.config.is_controller {
+            (application.snapshot(), self.log_weight_max() / 2)
+        } else {
+            (bytes::Bytes::new(), 0)
         };
         if state.len() > SNAPSHOT_SIZE_MAX {
             return Err(NodeError::SnapshotTooLarge);

@@ -263,9 +263,10 @@ impl Quorum {
             node.request(&channel, request, payload).await
         };
         let abandoned = async {
-            match outlasts_leader {
-                true => node.halted().await,
-                false => self.leader_is_not(Some(leader_id)).await,
+            if outlasts_leader {
+                node.halted().await
+            } else {
+                self.leader_is_not(Some(leader_id)).await
             }
             None
         };

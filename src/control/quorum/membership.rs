@@ -14,9 +14,10 @@ const REMOVED_COUNT_MAX: usize = 256;
 pub(super) type Address = (String, u16);
 
 pub(super) fn address_text((host, port): &Address) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
     }
 }
 

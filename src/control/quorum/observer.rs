@@ -65,9 +65,10 @@ impl Node {
                 return self.fail(reason);
             }
             search.miss_count += 1;
-            let interval = match search.miss_count < FAST_RETRY_COUNT {
-                true => RETRY_INTERVAL,
-                false => SLOW_RETRY_INTERVAL,
+            let interval = if search.miss_count < FAST_RETRY_COUNT {
+                RETRY_INTERVAL
+            } else {
+                SLOW_RETRY_INTERVAL
             };
             self.reactor.sleep(interval).await;
         }
@@ -94,9 +95,10 @@ impl Node {
                 false => FETCH_WAIT_MS,
             },
         };
-        let response = match is_reachable {
-            true => self.ask(address, request).await,
-            false => None,
+        let response = if is_reachable {
+            self.ask(address, request).await
+        } else {
+            None
         };
         match response {
             Some((Response::Payload, payload)) if self.take_fetched(address, &payload) => {

@@ -98,9 +98,10 @@ impl Node {
     async fn serve(&self, request: Bytes) -> Result<Bytes, QuorumError> {
         let application = self.application().ok_or(QuorumError::NotLeader)?;
         let response = application.serve(request).await?;
-        match response.len() <= SNAPSHOT_SIZE_MAX {
-            true => Ok(response),
-            false => Err(QuorumError::Refused("the response is too large".to_owned())),
+        if response.len() <= SNAPSHOT_SIZE_MAX {
+            Ok(response)
+        } else {
+            Err(QuorumError::Refused("the response is too large".to_owned()))
         }
     }
 
@@ -261,9 +262,10 @@ impl Node {
         };
         let own = self.contact(None, &self.hello(), replica.last_index());
         let voter_state = |voter: &Voter| {
-            let contact = match voter.raft_id == replica.id() {
-                true => Some(&own),
-                false => followers.voters.get(&voter.raft_id),
+            let contact = if voter.raft_id == replica.id() {
+                Some(&own)
+            } else {
+                followers.voters.get(&voter.raft_id)
             };
             state(voter.key(), self.address_of(voter.node_id()), contact)
         };

@@ -140,9 +140,10 @@ impl Storage for Store {
     }
 
     fn snapshot(&self, request_index: u64, _: u64) -> raft::Result<Snapshot> {
-        match self.snapshot_index() >= request_index {
-            true => Ok(self.snapshot.clone()),
-            false => Err(StorageError::SnapshotTemporarilyUnavailable.into()),
+        if self.snapshot_index() >= request_index {
+            Ok(self.snapshot.clone())
+        } else {
+            Err(StorageError::SnapshotTemporarilyUnavailable.into())
         }
     }
 }

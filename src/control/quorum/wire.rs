@@ -130,9 +130,10 @@ impl Hello {
                 own: self.cluster_id.clone(),
             });
         }
-        match self.identity.conflicts_with(peer.identity) {
-            true => Err(PeerError::AnotherQuorum),
-            false => Ok(()),
+        if self.identity.conflicts_with(peer.identity) {
+            Err(PeerError::AnotherQuorum)
+        } else {
+            Ok(())
         }
     }
 }

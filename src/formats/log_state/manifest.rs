@@ -111,13 +111,14 @@ impl SegmentManifest {
             let (count, size, checksum) = (digest.batch_count, digest.size, digest.checksum);
             format!("{count} batches in {size} bytes with checksum {checksum:#010x}")
         };
-        match *found == self.digest {
-            true => Ok(()),
-            false => Err(format!(
+        if *found == self.digest {
+            Ok(())
+        } else {
+            Err(format!(
                 "the cleaned segment has {}, but its manifest lists {}",
                 describe(found),
                 describe(&self.digest)
-            )),
+            ))
         }
     }
 }

@@ -209,9 +209,10 @@ impl ProducerState {
         self.entries.retain(|entry| {
             let is_whole = entry.producer_epoch == 0 && entry.has_first_batch();
             let is_cut = entry.truncate_to(offset);
-            let is_affected = match entry.is_transactional() {
-                true => is_cut || cuts_transactions,
-                false => is_cut && !is_whole,
+            let is_affected = if entry.is_transactional() {
+                is_cut || cuts_transactions
+            } else {
+                is_cut && !is_whole
             };
             if is_affected {
                 ids.push(entry.producer_id);

@@ -270,13 +270,14 @@ impl<M: StateMachine> Runtime<M> {
         let effects = self.output.effects.drain(..);
         self.effects.extend(effects.map(|effect| (batch, effect)));
         for (token, outcome) in self.output.responses.drain(..) {
-            match self.uncommitted.is_empty() {
-                true => self.ready.push_back((token, outcome)),
-                false => self.waiting.push_back(Waiting {
+            if self.uncommitted.is_empty() {
+                self.ready.push_back((token, outcome))
+            } else {
+                self.waiting.push_back(Waiting {
                     batch,
                     token,
                     outcome,
-                }),
+                })
             }
         }
     }

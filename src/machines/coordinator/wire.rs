@@ -13,9 +13,10 @@ pub(super) const STRING_SIZE_MAX: usize = i16::MAX as usize;
 
 /// Copies a string out of its request or batch.
 pub(super) fn own(text: &str) -> StrBytes {
-    match text.is_empty() {
-        true => StrBytes::new(),
-        false => StrBytes::from_string(text.to_owned()),
+    if text.is_empty() {
+        StrBytes::new()
+    } else {
+        StrBytes::from_string(text.to_owned())
     }
 }
 
@@ -59,9 +60,10 @@ impl Writer {
 
     /// Writes the length of an array or byte string.
     pub(super) fn length(&mut self, length: usize) {
-        match self.is_flexible {
-            true => self.varint(length + 1),
-            false => self.i32(i32::try_from(length).expect("groups are smaller than 2 GiB")),
+        if self.is_flexible {
+            self.varint(length + 1)
+        } else {
+            self.i32(i32::try_from(length).expect("groups are smaller than 2 GiB"))
         }
     }
 
@@ -75,9 +77,10 @@ impl Writer {
             text.len() <= STRING_SIZE_MAX,
             "requests have no longer strings"
         );
-        match self.is_flexible {
-            true => self.varint(text.len() + 1),
-            false => self.raw(&(text.len() as i16).to_be_bytes()),
+        if self.is_flexible {
+            self.varint(text.len() + 1)
+        } else {
+            self.raw(&(text.len() as i16).to_be_bytes())
         }
         self.raw(text.as_bytes());
     }
@@ -165,16 +168,18 @@ impl<'a> Reader<'a> {
     pub(super) fn value(bytes: &'a [u8], latest: i16) -> Result<(Reader<'a>, i16), Unreadable> {
         let (mut reader, version) = Reader::key(bytes)?;
         reader.is_flexible = version == latest;
-        match (0..=latest).contains(&version) {
-            true => Ok((reader, version)),
-            false => Err(Unreadable("the value has an unknown version")),
+        if (0..=latest).contains(&version) {
+            Ok((reader, version))
+        } else {
+            Err(Unreadable("the value has an unknown version"))
         }
     }
 
     pub(super) fn nullable_length(&mut self) -> Result<Option<usize>, Unreadable> {
-        Ok(match self.is_flexible {
-            true => (self.unsigned()? as usize).checked_sub(1),
-            false => usize::try_from(self.i32()?).ok(),
+        Ok(if self.is_flexible {
+            (self.unsigned()? as usize).checked_sub(1)
+        } else {
+            usize::try_from(self.i32()?).ok()
         })
     }
 
@@ -184,9 +189,10 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn nullable_str(&mut self) -> Result<Option<&'a str>, Unreadable> {
-        let length = match self.is_flexible {
-            true => (self.unsigned()? as usize).checked_sub(1),
-            false => usize::try_from(self.i16()?).ok(),
+        let length = if self.is_flexible {
+            (self.unsigned()? as usize).checked_sub(1)
+        } else {
+            usize::try_from(self.i16()?).ok()
         };
         let Some(length) = length else {
             return Ok(None);

@@ -123,9 +123,10 @@ impl IncrementalFetch {
         responses: impl Iterator<Item = (PartitionSummary, Option<u32>)>,
     ) -> Result<Vec<bool>, KafkaErrorCode> {
         let mut session = self.session.borrow_mut();
-        match session.epoch == self.epoch {
-            true => Ok(session.answer(responses)),
-            false => Err(KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH),
+        if session.epoch == self.epoch {
+            Ok(session.answer(responses))
+        } else {
+            Err(KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH)
         }
     }
 }
@@ -326,12 +327,13 @@ impl SessionCache {
         let Some((last_used_at, longest_unused)) = self.by_last_use.first() else {
             return false;
         };
-        let evicted = match now.since(*last_used_at) > EVICTION_AGE_MIN {
-            true => *longest_unused,
-            false => match self.evictable.first() {
+        let evicted = if now.since(*last_used_at) > EVICTION_AGE_MIN {
+            *longest_unused
+        } else {
+            match self.evictable.first() {
                 Some(&(smallest, id)) if smallest < size => id,
                 _ => return false,
-            },
+            }
         };
         self.vacate(evicted);
         self.eviction_count += 1;

@@ -27,9 +27,10 @@ fn named(version: i16, topic: u8, partitions: &[(i32, i64)]) -> FetchTopic {
             .with_partition_max_bytes(100)
     });
     let named = FetchTopic::default().with_partitions(partitions.collect());
-    match version >= 13 {
-        true => named.with_topic_id(to_uuid(TopicId([topic; 16]))),
-        false => named.with_topic(TopicName(StrBytes::from_string(format!("t{topic}")))),
+    if version >= 13 {
+        named.with_topic_id(to_uuid(TopicId([topic; 16])))
+    } else {
+        named.with_topic(TopicName(StrBytes::from_string(format!("t{topic}"))))
     }
 }
 

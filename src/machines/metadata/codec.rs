@@ -213,9 +213,10 @@ impl Writer {
         );
         let mut directories = record.directories.iter();
         let has_directories = directories.any(|id| *id != DirectoryId::UNASSIGNED);
-        match has_directories {
-            true => self.kind_and_version(PARTITION, PARTITION_VERSION_DIRECTORIES),
-            false => self.kind(PARTITION),
+        if has_directories {
+            self.kind_and_version(PARTITION, PARTITION_VERSION_DIRECTORIES)
+        } else {
+            self.kind(PARTITION)
         }
         self.id(&record.topic_id.0);
         self.signed(i64::from(record.partition));

@@ -589,8 +589,9 @@ fn set_override(values: &mut Arc<Overrides>, record: &ConfigRecord) {
 }
 
 fn only_forward(what: &'static str, from: i64, to: i64) -> Result<(), ApplyError> {
-    match to > from {
-        true => Ok(()),
-        false => Err(ApplyError::GoesBack { what, from, to }),
+    if to > from {
+        Ok(())
+    } else {
+        Err(ApplyError::GoesBack { what, from, to })
     }
 }

@@ -149,9 +149,10 @@ mod codec {
                 |(topic, name, key, value)| {
                     MetadataRecord::Config(ConfigRecord {
                         resource: ConfigResource {
-                            resource_type: match topic {
-                                true => ConfigResourceType::Topic,
-                                false => ConfigResourceType::Broker,
+                            resource_type: if topic {
+                                ConfigResourceType::Topic
+                            } else {
+                                ConfigResourceType::Broker
                             },
                             name: name.into(),
                         },

@@ -57,13 +57,13 @@ impl MetadataImage {
     ) -> Result<TopicPage, CursorError> {
         let from = cursor.map_or("", |cursor| cursor.topic.as_str());
         let is_behind = |name: &&str| *name >= from;
-        let mut asked: BTreeSet<&str> = match names.is_empty() {
-            true => self
-                .topics()
+        let mut asked: BTreeSet<&str> = if names.is_empty() {
+            self.topics()
                 .map(|topic| &*topic.name)
                 .filter(is_behind)
-                .collect(),
-            false => names.iter().map(String::as_str).filter(is_behind).collect(),
+                .collect()
+        } else {
+            names.iter().map(String::as_str).filter(is_behind).collect()
         };
         let mut start = 0;
         if let Some(cursor) = cursor {

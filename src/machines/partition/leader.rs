@@ -313,9 +313,10 @@ impl Leader {
         isolation: Isolation,
         log: &LogState,
     ) -> Result<Offset, KafkaErrorCode> {
-        match (log.log_start_offset..=log.log_end_offset).contains(&fetch_offset) {
-            true => Ok(self.stable_bound(isolation, log)),
-            false => Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE),
+        if (log.log_start_offset..=log.log_end_offset).contains(&fetch_offset) {
+            Ok(self.stable_bound(isolation, log))
+        } else {
+            Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE)
         }
     }
 
@@ -499,11 +500,11 @@ impl Leader {
             return;
         }
         let own_end = self.stored_end();
-        let committed_end = match self.ignores_followers {
-            false => self
-                .isr
-                .committed_end(own_end, self.policy.min_insync_replicas),
-            true => Some(own_end),
+        let committed_end = if self.ignores_followers {
+            Some(own_end)
+        } else {
+            self.isr
+                .committed_end(own_end, self.policy.min_insync_replicas)
         };
         let Some(high_watermark) = committed_end.filter(|&end| end > self.high_watermark) else {
             return;

@@ -38,9 +38,10 @@ impl OffsetSpec {
             0.. => (OffsetSpec::Timestamp(timestamp), 0),
             _ => return Err(KafkaErrorCode::UNSUPPORTED_VERSION),
         };
-        match api_version >= since {
-            true => Ok(spec),
-            false => Err(KafkaErrorCode::UNSUPPORTED_VERSION),
+        if api_version >= since {
+            Ok(spec)
+        } else {
+            Err(KafkaErrorCode::UNSUPPORTED_VERSION)
         }
     }
 }
@@ -81,9 +82,10 @@ impl Leader {
     ) -> Result<OffsetPlan, KafkaErrorCode> {
         let end = self.stable_bound(isolation, log);
         let lagging = isolation != Isolation::LogEnd && self.lags_behind_epoch_start();
-        let not_found = match lagging {
-            true => KafkaErrorCode::OFFSET_NOT_AVAILABLE,
-            false => KafkaErrorCode::NONE,
+        let not_found = if lagging {
+            KafkaErrorCode::OFFSET_NOT_AVAILABLE
+        } else {
+            KafkaErrorCode::NONE
         };
         match spec {
             OffsetSpec::Latest if lagging => Err(KafkaErrorCode::OFFSET_NOT_AVAILABLE),

@@ -66,9 +66,10 @@ impl<W> TransactionGate<W> {
             return Admission::Reject(KafkaErrorCode::INVALID_PRODUCER_EPOCH);
         }
         if let Some(pending) = self.pending.get(&producer_id) {
-            return match pending.writes.len() < WAITING_WRITES_MAX {
-                true => Admission::Wait,
-                false => Admission::Reject(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
+            return if pending.writes.len() < WAITING_WRITES_MAX {
+                Admission::Wait
+            } else {
+                Admission::Reject(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
             };
         }
         match verdict {
@@ -143,9 +144,12 @@ impl<W> TransactionGate<W> {
         if marker.coordinator_epoch < status.coordinator_epoch {
             return Err(KafkaErrorCode::TRANSACTION_COORDINATOR_FENCED);
         }
-        let can_end = |epoch: ProducerEpoch| match marker.is_epoch_bumped {
-            true => epoch < marker.producer_epoch,
-            false => epoch <= marker.producer_epoch,
+        let can_end = |epoch: ProducerEpoch| {
+            if marker.is_epoch_bumped {
+                epoch < marker.producer_epoch
+            } else {
+                epoch <= marker.producer_epoch
+            }
         };
         if status.is_open && !can_end(status.producer_epoch) {
             return Ok(false);

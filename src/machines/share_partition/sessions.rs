@@ -191,8 +191,9 @@ impl ShareSessions {
 /// Returns the partition count of all sessions after one of them has changed its size.
 fn resized(total: usize, before: usize, after: usize) -> Result<usize, KafkaErrorCode> {
     let total = total - before + after;
-    match after <= PARTITIONS_PER_SESSION_MAX && total <= PARTITIONS_MAX {
-        true => Ok(total),
-        false => Err(KafkaErrorCode::SHARE_SESSION_LIMIT_REACHED),
+    if after <= PARTITIONS_PER_SESSION_MAX && total <= PARTITIONS_MAX {
+        Ok(total)
+    } else {
+        Err(KafkaErrorCode::SHARE_SESSION_LIMIT_REACHED)
     }
 }

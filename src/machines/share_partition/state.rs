@@ -196,9 +196,10 @@ impl Span {
 
     /// Returns the state after a delivery that has failed.
     fn state_after_failure(&self, limits: Limits) -> RecordState {
-        match self.delivery_count >= limits.delivery_count_max {
-            true => limits.abandoned_state(),
-            false => RecordState::Available,
+        if self.delivery_count >= limits.delivery_count_max {
+            limits.abandoned_state()
+        } else {
+            RecordState::Available
         }
     }
 
@@ -431,9 +432,10 @@ impl SharePartition {
                 continue;
             }
             if offsets.end > self.end_offset() {
-                return Err(match self.spans.is_empty() {
-                    true => KafkaErrorCode::INVALID_RECORD_STATE,
-                    false => KafkaErrorCode::INVALID_REQUEST,
+                return Err(if self.spans.is_empty() {
+                    KafkaErrorCode::INVALID_RECORD_STATE
+                } else {
+                    KafkaErrorCode::INVALID_REQUEST
                 });
             }
             let first = offsets.start.max(self.start_offset);
@@ -571,9 +573,10 @@ impl SharePartition {
                 AcknowledgeType::Renew => unreachable!("a renewal is not written"),
             }
         }
-        match is_durable {
-            true => self.durable_start = self.written_start,
-            false => self.written_start = self.written_start.min(self.start_offset),
+        if is_durable {
+            self.durable_start = self.written_start
+        } else {
+            self.written_start = self.written_start.min(self.start_offset)
         }
         self.settle();
     }

@@ -147,9 +147,12 @@ impl CpuShare {
         loop {
             self.wait(reactor, Priority::Started).await;
             let mut is_polled = false;
-            let once = poll_fn(|context| match std::mem::replace(&mut is_polled, true) {
-                true => Poll::Ready(None),
-                false => work.as_mut().poll(context).map(Some),
+            let once = poll_fn(|context| {
+                if std::mem::replace(&mut is_polled, true) {
+                    Poll::Ready(None)
+                } else {
+                    work.as_mut().poll(context).map(Some)
+                }
             });
             if let Some(output) = once.await {
                 return output;

@@ -143,12 +143,13 @@ impl ClusterConfig {
         let own_voter = voters.iter().find(|voter| voter.node_id == node_id);
         let has_role = |role: &str| settings.list(ROLES).iter().any(|it| it == role);
         let has_quorum = !voters.is_empty() || !bootstrap_servers.is_empty();
-        let (is_broker, is_controller) = match settings.list(ROLES).is_empty() {
-            true => (
+        let (is_broker, is_controller) = if settings.list(ROLES).is_empty() {
+            (
                 true,
                 own_voter.is_some() || own.controller.is_some() || !has_quorum,
-            ),
-            false => (has_role("broker"), has_role("controller")),
+            )
+        } else {
+            (has_role("broker"), has_role("controller"))
         };
         let controller_listener = own.controller.clone().filter(|_| is_controller);
         let own_address = own_voter.map(|voter| (voter.host.clone(), voter.port));

@@ -295,9 +295,10 @@ impl DynamicBrokerConfig {
         let only_a_later_default = first.is_some_and(|synonym| {
             synonym.source == ConfigSource::Default && Some(synonym.name) != names.clone().next()
         });
-        match only_a_later_default {
-            true => Vec::new(),
-            false => synonyms,
+        if only_a_later_default {
+            Vec::new()
+        } else {
+            synonyms
         }
     }
 

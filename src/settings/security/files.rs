@@ -22,11 +22,12 @@ pub fn read(path: &Path, size_max: usize) -> Result<Vec<u8>, SecurityError> {
     };
     let bytes = read_start(path, size_max + 1)
         .map_err(|error| failed(format!("{error}; check the path and its permissions")))?;
-    match bytes.len() > size_max {
-        true => Err(failed(format!(
+    if bytes.len() > size_max {
+        Err(failed(format!(
             "it is larger than {size_max} bytes; check that it is the right file"
-        ))),
-        false => Ok(bytes),
+        )))
+    } else {
+        Ok(bytes)
     }
 }
 

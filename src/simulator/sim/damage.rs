@@ -57,9 +57,10 @@ pub(super) fn strike(
     };
     // Choose among the newest batches half of the time.
     let count = found.batches.len() as u64;
-    let index = match random.coin() {
-        true => count - 1 - random.below(count.min(3)),
-        false => random.below(count),
+    let index = if random.coin() {
+        count - 1 - random.below(count.min(3))
+    } else {
+        random.below(count)
     };
     let batch = &found.batches[index as usize];
     let hit = match fault {

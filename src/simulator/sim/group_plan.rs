@@ -116,9 +116,10 @@ impl GroupsPlan {
     /// Returns the factor by which record clients and faults slow down, given the factor without
     /// groups. Members keep their own pace, so a broker must last for several rebalances.
     pub(super) fn pace(&self, usual: u32) -> u32 {
-        match self.has_groups() {
-            true => usual.clamp(*PACE.start(), *PACE.end()),
-            false => usual,
+        if self.has_groups() {
+            usual.clamp(*PACE.start(), *PACE.end())
+        } else {
+            usual
         }
     }
 }

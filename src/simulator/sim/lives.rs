@@ -340,9 +340,10 @@ impl Driver {
             self.slow_disk();
         }
         // A log needs several segments before it loses one.
-        let (calm_lives, length) = match self.ledger.scenario.has_turnover() {
-            true => (3, 3),
-            false => (1, 1),
+        let (calm_lives, length) = if self.ledger.scenario.has_turnover() {
+            (3, 3)
+        } else {
+            (1, 1)
         };
         let is_calm = self.chaos.below(5) < calm_lives;
         let pace = if is_calm { CALM_PACE } else { 1 };
@@ -710,9 +711,10 @@ impl Driver {
                     .broken(format!("the broker failed on a healthy disk: {failure}")),
             );
         }
-        self.ledger.reached(match incarnation.is_serving() {
-            true => State::EndedByDisk,
-            false => State::StartFailed,
+        self.ledger.reached(if incarnation.is_serving() {
+            State::EndedByDisk
+        } else {
+            State::StartFailed
         });
     }
 

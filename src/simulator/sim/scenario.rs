@@ -162,9 +162,10 @@ impl Scenario {
         let tail_cache_bytes = 1_u64 << random.between(10, 20);
         let overrides = [
             format!("listeners=PLAINTEXT://{ip}:{PORT}"),
-            match has_second_directory {
-                false => format!("log.dirs={DIRECTORY}"),
-                true => format!("log.dirs={DIRECTORY},{SECOND_DIRECTORY}"),
+            if has_second_directory {
+                format!("log.dirs={DIRECTORY},{SECOND_DIRECTORY}")
+            } else {
+                format!("log.dirs={DIRECTORY}")
             },
             format!("num.partitions={AUTO_PARTITION_COUNT}"),
             format!("shard.tail.cache.bytes={tail_cache_bytes}"),

@@ -38,9 +38,10 @@ impl AbortCheck {
             path,
             fault: entries.as_ref().err().map(ToString::to_string),
             entries: entries.unwrap_or_default().into(),
-            settled_end: match options.is_settled {
-                true => Offset::MAX,
-                false => options.recovery_point,
+            settled_end: if options.is_settled {
+                Offset::MAX
+            } else {
+                options.recovery_point
             },
         })
     }

@@ -75,12 +75,13 @@ impl<'a> BatchWalk<'a> {
         self.position += size as u64;
         if size > BATCH_IN_MEMORY_SIZE_MAX {
             let computed = self.crc_of(position, size)?;
-            let crc = match computed == header.crc {
-                true => Ok(()),
-                false => Err(BatchError::Crc {
+            let crc = if computed == header.crc {
+                Ok(())
+            } else {
+                Err(BatchError::Crc {
                     stored: header.crc,
                     computed,
-                }),
+                })
             };
             return Ok(Some(StoredBatch {
                 position,

@@ -114,9 +114,10 @@ fn read_journals(
 /// Returns whether `path` is a cluster member's metadata directory, which has the quorum file
 /// instead of segments.
 fn is_quorum_only(files: &dyn Files, path: &Path) -> bool {
-    let entries = match path.ends_with(METADATA_DIRECTORY) {
-        true => files.list(path).unwrap_or_default(),
-        false => return false,
+    let entries = if path.ends_with(METADATA_DIRECTORY) {
+        files.list(path).unwrap_or_default()
+    } else {
+        return false;
     };
     let has_quorum = entries.iter().any(|it| it.name.starts_with("quorum"));
     has_quorum && !entries.iter().any(|it| it.name.ends_with(".log"))

@@ -193,9 +193,10 @@ impl IndexCheck {
             let text = format!(
                 "{left} entries, starting with this one, refer to batches that do not exist"
             );
-            let severity = match self.is_settled {
-                true => Severity::Problem,
-                false => Severity::Note,
+            let severity = if self.is_settled {
+                Severity::Problem
+            } else {
+                Severity::Note
             };
             self.fault(severity, text, report);
         }

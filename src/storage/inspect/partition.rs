@@ -213,13 +213,14 @@ impl Partition<'_> {
         let path = self.directory.join(PARTITION_METADATA);
         let Some(bytes) = self.read_if_there(&path)? else {
             // No crash leaves segments without a checkpoint. Kafka's metadata log has none.
-            match self.is_ours && !self.segments.is_empty() {
-                true => report.problem(
+            if self.is_ours && !self.segments.is_empty() {
+                report.problem(
                     &path,
                     "file is missing; the partition stays offline until you recreate it. The \
                      broker logs the required contents at startup",
-                ),
-                false => report.note(&path, "file is missing"),
+                )
+            } else {
+                report.note(&path, "file is missing")
             }
             return Ok(());
         };
@@ -300,9 +301,10 @@ impl Partition<'_> {
             report.problem(self.directory, text);
         }
         // Compaction keeps only the batch that was a producer's last at the time.
-        self.watch.scanned_from = match self.manifests.is_empty() {
-            true => first,
-            false => first.max(self.gaps_end()),
+        self.watch.scanned_from = if self.manifests.is_empty() {
+            first
+        } else {
+            first.max(self.gaps_end())
         };
         let mut state = LogState {
             log_end_offset: first,
@@ -437,9 +439,10 @@ impl Partition<'_> {
             "" => "zeros",
             fault => fault,
         };
-        let severity = match self.options.was_stopped_cleanly {
-            true => Severity::Problem,
-            false => Severity::Note,
+        let severity = if self.options.was_stopped_cleanly {
+            Severity::Problem
+        } else {
+            Severity::Note
         };
         let (severity, text) = if torn.byte_count > 0 || !after.is_empty() {
             let text = format!(

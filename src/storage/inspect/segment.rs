@@ -197,9 +197,10 @@ fn load_indexes(
     });
     let times = times.map(|(path, bytes)| {
         let check = IndexCheck::of_times((&path, &bytes), base_offset, is_settled, report);
-        match is_settled && !options.is_last {
-            true => check.ending_with_latest(),
-            false => check,
+        if is_settled && !options.is_last {
+            check.ending_with_latest()
+        } else {
+            check
         }
     });
     Ok([offsets, times])

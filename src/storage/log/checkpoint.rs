@@ -203,9 +203,12 @@ fn hold_new_entries(
     // A shutdown may have written one file further than the other.
     let offsets_from = synced.offset_count.min(offset_count);
     let times_from = synced.time_count.min(time_count);
-    let in_memory = |from: usize, to: usize, stored_count| match from < to {
-        true => from - stored_count..to - stored_count,
-        false => 0..0,
+    let in_memory = |from: usize, to: usize, stored_count| {
+        if from < to {
+            from - stored_count..to - stored_count
+        } else {
+            0..0
+        }
     };
     let offsets = &index.offsets[in_memory(offsets_from, offset_count, index.stored_counts[0])];
     let times = &index.times[in_memory(times_from, time_count, index.stored_counts[1])];

@@ -100,9 +100,10 @@ impl LogError {
     /// Wraps an error from replacing a small file, which includes flushes. A full disk does not
     /// count as a failed flush.
     pub(super) fn replacing(path: &Path, error: std::io::Error) -> LogError {
-        match may_be_of_flush(&error) {
-            true => LogError::flush(path, error),
-            false => LogError::io(path, error),
+        if may_be_of_flush(&error) {
+            LogError::flush(path, error)
+        } else {
+            LogError::io(path, error)
         }
     }
 

@@ -68,8 +68,9 @@ async fn check_marker(disk: &Disk, directory: &Path, boot_id: &str) -> Result<()
 async fn unreadable(disk: &Disk, directory: &Path, (marker, error): (PathBuf, Error)) -> LogError {
     let entries = disk.list_dir(directory).await.unwrap_or_default();
     let is_marker = |name: &str| marker.file_name().is_some_and(|own| own == name);
-    match entries.iter().any(|entry| is_marker(&entry.name)) {
-        true => LogError::NotTrusted { marker },
-        false => LogError::io(&marker, error),
+    if entries.iter().any(|entry| is_marker(&entry.name)) {
+        LogError::NotTrusted { marker }
+    } else {
+        LogError::io(&marker, error)
     }
 }

@@ -161,9 +161,10 @@ impl Drop for LogInner {
 
 /// Returns what an `acks=all` record survives with these settings.
 fn guarantee(config: &LogConfig) -> Safety {
-    match config.flush_before_ack || config.flush_messages == 1 {
-        true => Safety::PowerLoss,
-        false => Safety::Kill,
+    if config.flush_before_ack || config.flush_messages == 1 {
+        Safety::PowerLoss
+    } else {
+        Safety::Kill
     }
 }
 
@@ -241,9 +242,10 @@ impl LogInner {
 
     pub(super) fn progress(&self) -> LogProgress {
         let ends = self.ends();
-        let written_end = match self.directory.breaks(BrokenRule::AcknowledgesUnwritten) {
-            true => ends.appended.end,
-            false => ends.kill_safe.end,
+        let written_end = if self.directory.breaks(BrokenRule::AcknowledgesUnwritten) {
+            ends.appended.end
+        } else {
+            ends.kill_safe.end
         };
         LogProgress {
             written_end,

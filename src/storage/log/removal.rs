@@ -334,9 +334,10 @@ impl Removals {
         let disk = self.directory.disk();
         let mut names = Vec::with_capacity(files.len());
         for (path, size) in files {
-            let shrunk = match *size > STEP_SIZE_MIN {
-                true => self.shrink_to_nothing(path).await,
-                false => Ok(()),
+            let shrunk = if *size > STEP_SIZE_MIN {
+                self.shrink_to_nothing(path).await
+            } else {
+                Ok(())
             };
             match shrunk {
                 Ok(()) => names.push(path.clone()),
@@ -360,9 +361,10 @@ impl Removals {
             ..OpenOptions::default()
         };
         let file = self.directory.disk().open(path, options).await?;
-        match file.has_one_name()? && matches!(file.release_pages(0).await, Ok(true)) {
-            true => self.shrink(&file).await,
-            false => Ok(()),
+        if file.has_one_name()? && matches!(file.release_pages(0).await, Ok(true)) {
+            self.shrink(&file).await
+        } else {
+            Ok(())
         }
     }
 }

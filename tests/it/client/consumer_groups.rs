@@ -254,9 +254,10 @@ fn a_subscription_can_be_replaced() {
             fill(&client, &old, &["old"]).await;
             fill(&client, &new, &["new"]).await;
             let member = Member::new(&client, &old, &[protocol]);
-            match protocol == PROTOCOLS[1] {
-                true => member.consumer.subscribe_broker_regex(&old).unwrap(),
-                false => member.consumer.subscribe(&[&old]).unwrap(),
+            if protocol == PROTOCOLS[1] {
+                member.consumer.subscribe_broker_regex(&old).unwrap()
+            } else {
+                member.consumer.subscribe(&[&old]).unwrap()
             }
             assert_eq!(member.take(1).await, ["old"]);
             member.consumer.subscribe(&[&new]).unwrap();

@@ -59,9 +59,10 @@ fn read_committed_skips_aborted_records_and_markers() {
         let producer = initialized(&client, &topic, 60_000).await;
         for (value, is_commit) in [("a", true), ("b", false), ("c", true), ("d", false)] {
             write(&producer, &topic, value).await;
-            match is_commit {
-                true => producer.commit_transaction().await.unwrap(),
-                false => producer.abort_transaction().await.unwrap(),
+            if is_commit {
+                producer.commit_transaction().await.unwrap()
+            } else {
+                producer.abort_transaction().await.unwrap()
             }
         }
         for partition in 0..2 {

@@ -265,9 +265,10 @@ fn verification_names_what_is_gone() {
         (&metadata, "file is missing"),
         (&partition, "partition directory is missing"),
     ] {
-        match gone.is_dir() {
-            true => std::fs::remove_dir_all(gone).unwrap(),
-            false => std::fs::remove_file(gone).unwrap(),
+        if gone.is_dir() {
+            std::fs::remove_dir_all(gone).unwrap()
+        } else {
+            std::fs::remove_file(gone).unwrap()
         }
         let ran = log("verify", &[], directory.path());
         assert_eq!(ran.code, Some(1), "{}", ran.stdout);

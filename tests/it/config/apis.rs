@@ -421,9 +421,10 @@ fn every_version_changes_settings() {
             let result = wire.call(version, &request).responses.remove(0);
             assert_eq!((result.error_code, result.error_message), (0, None));
             let (kept, source) = value(&mut wire, (TOPIC, "t"), "retention.ms");
-            match validate_only {
-                true => assert_eq!((kept.as_deref(), source), (Some("4711"), OF_TOPIC)),
-                false => assert_eq!(source, BY_DEFAULT, "what is not given anew goes"),
+            if validate_only {
+                assert_eq!((kept.as_deref(), source), (Some("4711"), OF_TOPIC))
+            } else {
+                assert_eq!(source, BY_DEFAULT, "what is not given anew goes")
             }
         }
     }

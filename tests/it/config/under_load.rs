@@ -151,9 +151,10 @@ impl Load {
         let mut now = self.settled().expect("nothing is being changed yet");
         for (key, wanted) in CHANGES.iter().copied().cycle().take(ROUNDS * CHANGES.len()) {
             *self.settled.lock().unwrap() = None;
-            let resource = match key.starts_with("log.") {
-                true => (BROKER, ""),
-                false => (TOPIC, "t"),
+            let resource = if key.starts_with("log.") {
+                (BROKER, "")
+            } else {
+                (TOPIC, "t")
             };
             set(wire, resource, key, wanted);
             now.change += 1;

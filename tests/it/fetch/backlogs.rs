@@ -149,9 +149,10 @@ fn pages_that_are_evicted_during_a_response_are_verified_again() {
             TestBroker::start(&settings(&[])),
             Secured::start(&settings(&[])),
         );
-        let (broker, mut wire) = match is_tls {
-            true => (&secured.broker, secured.wire(None)),
-            false => (&plain, plain.connect()),
+        let (broker, mut wire) = if is_tls {
+            (&secured.broker, secured.wire(None))
+        } else {
+            (&plain, plain.connect())
         };
         let is_in_memory = |line: &String| line.to_lowercase().contains("tmpfs");
         if broker.info().disk.iter().any(is_in_memory) {

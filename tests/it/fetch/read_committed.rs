@@ -288,9 +288,10 @@ fn without_coordinator(sample: &Path) -> TempDir {
     let path = directory.path().join("recovery-point-offset-checkpoint");
     let mut emptied = String::new();
     for line in std::fs::read_to_string(&path).unwrap().lines() {
-        emptied += match line.starts_with("__transaction_state ") {
-            true => "__transaction_state 0 0",
-            false => line,
+        emptied += if line.starts_with("__transaction_state ") {
+            "__transaction_state 0 0"
+        } else {
+            line
         };
         emptied.push('\n');
     }

@@ -75,9 +75,10 @@ fn every_api_is_rejected_before_authentication() {
     let broker = start(&[]);
     let mut rejected = 0;
     for (row, has_handshake) in APIS.iter().flat_map(|row| [(row, false), (row, true)]) {
-        let is_allowed = match has_handshake {
-            false => matches!(row.key, Api::ApiVersions | Api::SaslHandshake),
-            true => row.key == Api::SaslAuthenticate,
+        let is_allowed = if has_handshake {
+            row.key == Api::SaslAuthenticate
+        } else {
+            matches!(row.key, Api::ApiVersions | Api::SaslHandshake)
         };
         for version in row.served.iter().filter(|_| !is_allowed) {
             let mut wire = broker.connect();

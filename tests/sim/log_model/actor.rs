@@ -287,9 +287,10 @@ impl Actor {
 
     /// Returns a single replica's high watermark, which is the durable end in power-safe mode.
     fn high_watermark(&self) -> Offset {
-        match self.shared.config.flush_before_ack {
-            true => self.log.durable_end(),
-            false => self.log.written_end(),
+        if self.shared.config.flush_before_ack {
+            self.log.durable_end()
+        } else {
+            self.log.written_end()
         }
     }
 

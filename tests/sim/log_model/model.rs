@@ -139,9 +139,10 @@ impl Model {
     /// nothing new.
     pub(super) fn lose_process(&mut self) {
         if self.is_open {
-            self.required_end = match self.has_failed {
-                true => self.durable_end,
-                false => self.written_end,
+            self.required_end = if self.has_failed {
+                self.durable_end
+            } else {
+                self.written_end
             };
         }
         self.is_open = false;

@@ -79,9 +79,10 @@ pub(super) fn names(args: &CompareArgs) -> Result<(Vec<String>, String)> {
 }
 
 fn ringlog_options(args: &CompareArgs) -> Vec<RinglogOption> {
-    match args.ringlog.is_empty() && !args.no_ringlog {
-        true => vec![RinglogOption::default()],
-        false => args.ringlog.clone(),
+    if args.ringlog.is_empty() && !args.no_ringlog {
+        vec![RinglogOption::default()]
+    } else {
+        args.ringlog.clone()
     }
 }
 

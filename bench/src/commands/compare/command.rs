@@ -34,9 +34,10 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
         None => measure(args)?,
     };
     // The files are written even if printing fails.
-    let printed = match args.json {
-        true => print(&comparison.to_json()?),
-        false => print(&tables::text(&comparison)),
+    let printed = if args.json {
+        print(&comparison.to_json()?)
+    } else {
+        print(&tables::text(&comparison))
     };
     outputs.write(&comparison, args).and(printed)
 }

@@ -32,9 +32,10 @@ pub(super) fn generated_range(document: &str) -> Result<Range<usize>> {
 pub(super) fn replace(document: &str, generated: &str) -> Result<String> {
     let range = generated_range(document)?;
     let (before, after) = (&document[..range.start], &document[range.end..]);
-    let generated = match before.ends_with("\r\n") {
-        true => generated.replace('\n', "\r\n"),
-        false => generated.to_owned(),
+    let generated = if before.ends_with("\r\n") {
+        generated.replace('\n', "\r\n")
+    } else {
+        generated.to_owned()
     };
     Ok(format!("{before}{generated}{after}"))
 }
@@ -64,9 +65,12 @@ fn table(table: &Table) -> String {
     let mut text = line(table.headings.iter().map(|it| escape(it)).collect());
     text += &format!("{}|\n", "|---".repeat(table.headings.len()));
     for row in &table.rows {
-        let cells = row.iter().map(|cell| match cell.is_marked {
-            true => format!("**{}**", escape(&cell.text)),
-            false => escape(&cell.text),
+        let cells = row.iter().map(|cell| {
+            if cell.is_marked {
+                format!("**{}**", escape(&cell.text))
+            } else {
+                escape(&cell.text)
+            }
         });
         text += &line(cells.collect());
     }

@@ -262,11 +262,12 @@ pub(super) fn ringlog(text: &str) -> Result<RinglogOption, String> {
 fn broker_name(text: &str) -> Result<String, String> {
     let name = text.trim();
     let length = name.chars().count();
-    match (1..=NAME_LENGTH_MAX).contains(&length) && !name.contains(char::is_control) {
-        true => Ok(name.to_owned()),
-        false => Err(format!(
+    if (1..=NAME_LENGTH_MAX).contains(&length) && !name.contains(char::is_control) {
+        Ok(name.to_owned())
+    } else {
+        Err(format!(
             "a broker's name must have 1 to {NAME_LENGTH_MAX} printable characters"
-        )),
+        ))
     }
 }
 
@@ -337,16 +338,18 @@ fn broker_setting(text: &str) -> Result<String, String> {
 fn kafka_version(text: &str) -> Result<String, String> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || it == '.' || it == '-';
     let major = text.split_once('.').and_then(|(it, _)| it.parse().ok());
-    match major >= Some(4_u32) && text.chars().all(is_plain) {
-        true => Ok(text.to_owned()),
-        false => Err("expected a Kafka release from 4.0.0 on, such as 4.4.0".to_owned()),
+    if major >= Some(4_u32) && text.chars().all(is_plain) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected a Kafka release from 4.0.0 on, such as 4.4.0".to_owned())
     }
 }
 
 fn run_seconds(text: &str) -> Result<f64, String> {
     let length = seconds(text)?;
-    match length >= 0.1 {
-        true => Ok(length),
-        false => Err("must be at least 0.1 seconds".to_owned()),
+    if length >= 0.1 {
+        Ok(length)
+    } else {
+        Err("must be at least 0.1 seconds".to_owned())
     }
 }

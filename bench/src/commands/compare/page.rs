@@ -163,9 +163,10 @@ fn ratio_bars<'a>(
         bars.extend(comparison.contenders().filter_map(|name| {
             let ratio = row.ratios.get(name)?;
             Some(RatioBar {
-                label: match has_several {
-                    true => format!("{label} ({name})"),
-                    false => label.clone(),
+                label: if has_several {
+                    format!("{label} ({name})")
+                } else {
+                    label.clone()
                 },
                 ratio: ratio.median,
                 low: ratio.min,
@@ -185,10 +186,12 @@ fn workload_section(
     workload: &WorkloadResult,
 ) -> Result<()> {
     let has = |figure| workload.figures.contains(&figure);
-    let (figure_of_rate, timeline) = match has(Figure::FetchMbPerS) {
-        true => (Figure::FetchMbPerS, "/verified/timeline"),
-        false if has(Figure::AcceptedPerS) => (Figure::AcceptedPerS, "/verified/timeline"),
-        false => (Figure::MbPerS, "/timeline"),
+    let (figure_of_rate, timeline) = if has(Figure::FetchMbPerS) {
+        (Figure::FetchMbPerS, "/verified/timeline")
+    } else if has(Figure::AcceptedPerS) {
+        (Figure::AcceptedPerS, "/verified/timeline")
+    } else {
+        (Figure::MbPerS, "/timeline")
     };
     let curve = CURVES
         .into_iter()

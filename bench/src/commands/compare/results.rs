@@ -112,9 +112,10 @@ pub(super) struct Row {
 impl Row {
     /// Returns whether a ratio of this row favours the baseline.
     pub(super) fn favours_baseline(&self, ratio: &Spread) -> bool {
-        match self.figure.is_some_and(Figure::is_higher_better) {
-            true => ratio.median < 1.0,
-            false => ratio.median > 1.0,
+        if self.figure.is_some_and(Figure::is_higher_better) {
+            ratio.median < 1.0
+        } else {
+            ratio.median > 1.0
         }
     }
 }

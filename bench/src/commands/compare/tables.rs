@@ -117,9 +117,12 @@ pub(super) fn setup(comparison: &Comparison) -> Vec<(String, String)> {
         let texts = Vec::from_iter(text("appends", Some(rates)).into_iter().chain(overwrites));
         lines.push((format!("Disk limit, {mode}"), texts.join(", ")));
     }
-    let with = |settings: &[String]| match settings.is_empty() {
-        true => String::new(),
-        false => format!("; {}", settings.join(", ")),
+    let with = |settings: &[String]| {
+        if settings.is_empty() {
+            String::new()
+        } else {
+            format!("; {}", settings.join(", "))
+        }
     };
     let (version, properties) = (&comparison.bench_version, &comparison.client_properties);
     let build = String::from_iter(host.build_profile.iter().map(|it| format!(", {it} build")));

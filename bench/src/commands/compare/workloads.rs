@@ -223,9 +223,12 @@ pub(super) fn select(
         let known = known.join(", ");
         bail!("unknown workload `{name}`; choose `all` or from {known}");
     }
-    let is_named = |workload: &Workload| match names.is_empty() {
-        true => defaults_to_all || workload.is_default,
-        false => names.contains(&"all") || names.contains(&workload.name),
+    let is_named = |workload: &Workload| {
+        if names.is_empty() {
+            defaults_to_all || workload.is_default
+        } else {
+            names.contains(&"all") || names.contains(&workload.name)
+        }
     };
     let is_needed = |workload: &Workload| {
         let refers = |other: &Workload| other.reference == Some(workload.name) && is_named(other);

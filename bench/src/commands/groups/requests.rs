@@ -64,9 +64,10 @@ impl Cluster {
     }
 
     pub(super) fn check_interrupt(&self) -> Result<()> {
-        match self.interrupt.is_set() {
-            true => bail!("interrupted"),
-            false => Ok(()),
+        if self.interrupt.is_set() {
+            bail!("interrupted")
+        } else {
+            Ok(())
         }
     }
 

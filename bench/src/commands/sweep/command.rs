@@ -109,9 +109,10 @@ impl SweepArgs {
             "with --shape, --producers takes one number"
         );
         let default = [(PARTITIONS_PER_CPU * ringlog_runtime::io::available_cpus().len()) as u32];
-        let partitions = match self.partitions.is_empty() {
-            true => &default[..],
-            false => &self.partitions,
+        let partitions = if self.partitions.is_empty() {
+            &default[..]
+        } else {
+            &self.partitions
         };
         let count = partitions.len() * self.record_size.len() * self.producers.len();
         ensure!(

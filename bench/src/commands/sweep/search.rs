@@ -71,18 +71,20 @@ impl Search {
                 middle.clamp(passed + 1, failed - 1)
             }
         };
-        match self.step_count < self.limits.step_count_max {
-            true => Ok(rate.clamp(min_rate, max_rate)),
-            false => Err(End::MaxSteps),
+        if self.step_count < self.limits.step_count_max {
+            Ok(rate.clamp(min_rate, max_rate))
+        } else {
+            Err(End::MaxSteps)
         }
     }
 
     /// Takes the result of the rate that [`Search::next_rate`] returned.
     pub(super) fn record(&mut self, rate: u64, has_passed: bool) {
         self.step_count += 1;
-        match has_passed {
-            true => self.highest_passed = Some(rate),
-            false => self.lowest_failed = Some(rate),
+        if has_passed {
+            self.highest_passed = Some(rate)
+        } else {
+            self.lowest_failed = Some(rate)
         }
     }
 }

@@ -313,9 +313,10 @@ impl ProduceReport {
             format!("{} MB/s before and after the run", rates.join(" and "))
         };
         if let Some(files) = self.raw.append_files {
-            let flushes = match self.mode == Some(AckClass::P.name()) {
-                true => "after every append".to_owned(),
-                false => format!("every {} MiB", KILL_SAFE_FLUSH_INTERVAL >> 20),
+            let flushes = if self.mode == Some(AckClass::P.name()) {
+                "after every append".to_owned()
+            } else {
+                format!("every {} MiB", KILL_SAFE_FLUSH_INTERVAL >> 20)
             };
             let size = APPEND_SIZE >> 10;
             line(f, "disk appends", rates(&self.raw.append_mb_per_s))?;

@@ -50,16 +50,18 @@ pub(super) fn checked_name<'a>(
     if !(1..=NAME_LENGTH_MAX).contains(&length) || name.contains(char::is_control) {
         return Err(Error::invalid("alerts.name_rule").with(NAME_LENGTH_MAX));
     }
-    match others.any(|other| other == name) {
-        true => Err(Error::new(StatusCode::CONFLICT, "error.exists").with(name)),
-        false => Ok(name.to_owned()),
+    if others.any(|other| other == name) {
+        Err(Error::new(StatusCode::CONFLICT, "error.exists").with(name))
+    } else {
+        Ok(name.to_owned())
     }
 }
 
 pub(super) fn check_lengths(texts: &[&String]) -> Result<()> {
-    match texts.iter().any(|it| it.chars().count() > TEXT_LENGTH_MAX) {
-        true => Err(Error::invalid("alerts.too_long").with(TEXT_LENGTH_MAX)),
-        false => Ok(()),
+    if texts.iter().any(|it| it.chars().count() > TEXT_LENGTH_MAX) {
+        Err(Error::invalid("alerts.too_long").with(TEXT_LENGTH_MAX))
+    } else {
+        Ok(())
     }
 }
 
@@ -90,9 +92,10 @@ pub(super) async fn require_change(cx: &Context, cluster: &str) -> Result<()> {
 /// An empty name stands for all clusters.
 pub(super) async fn check_cluster(cx: &Context, name: &str) -> Result<()> {
     require_change(cx, name).await?;
-    match name.is_empty() || cx.app.cluster(name).is_some() {
-        true => Ok(()),
-        false => Err(Error::invalid("error.not_found").with(name)),
+    if name.is_empty() || cx.app.cluster(name).is_some() {
+        Ok(())
+    } else {
+        Err(Error::invalid("error.not_found").with(name))
     }
 }
 

@@ -84,9 +84,10 @@ fn broker<'a>(cx: &Context, snapshot: &'a Snapshot) -> Result<&'a Broker> {
 async fn show(cx: Context) -> Result<Response> {
     let snapshot = cx.cluster.snapshot();
     let broker = broker(&cx, &snapshot)?;
-    let configuration = match broker.is_up && snapshot.error.is_none() {
-        true => Some(settings::read(&cx, ConfigTarget::Broker(broker.id)).await?),
-        false => None,
+    let configuration = if broker.is_up && snapshot.error.is_none() {
+        Some(settings::read(&cx, ConfigTarget::Broker(broker.id)).await?)
+    } else {
+        None
     };
     let line = |key, metric| vec![(cx.t(key), metric, broker.id.to_string())];
     let bytes = line("metrics.produced", Metric::LEADER_BYTES);

@@ -144,9 +144,10 @@ async fn show(cx: Context) -> Result<Response> {
     let behind = line("consumers.oldest_record", Metric::LAG_SECONDS);
     let plan = [("consumers.lag", lag), ("consumers.behind", behind)];
     let charts = charts(&cx, &plan).await;
-    let mut deliveries = match group.is_share() {
-        true => deliveries(&cx, &group.id).await,
-        false => Vec::new(),
+    let mut deliveries = if group.is_share() {
+        deliveries(&cx, &group.id).await
+    } else {
+        Vec::new()
     };
     deliveries.retain(|it| cx.cluster.rights.sees(&it.topic));
     let backlogs = if group.is_share() && deliveries.len() < group.partitions.len() {

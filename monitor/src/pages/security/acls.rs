@@ -86,9 +86,10 @@ fn pattern_type(name: &str) -> Result<AclPatternType> {
 
 /// Treats a name without a type as that of a user.
 fn principal(name: &str) -> String {
-    match name.contains(':') {
-        true => name.to_owned(),
-        false => format!("User:{name}"),
+    if name.contains(':') {
+        name.to_owned()
+    } else {
+        format!("User:{name}")
     }
 }
 
@@ -259,9 +260,10 @@ pub(super) async fn delete(cx: Context, Input(row): Input<AclRow>) -> Result<Res
     let (filters, detail) = ([acl.to_filter()], acl.to_string());
     let delete = async move |admin: Admin| admin.delete_acls(&filters).await;
     let delete = async {
-        match call(&cx, delete).await?.is_empty() {
-            true => Err(Error::not_found(&detail)),
-            false => Ok(()),
+        if call(&cx, delete).await?.is_empty() {
+            Err(Error::not_found(&detail))
+        } else {
+            Ok(())
         }
     };
     (cx.audited("acl.delete", &acl.principal, &detail, delete)).await?;

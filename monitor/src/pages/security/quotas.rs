@@ -132,9 +132,10 @@ impl QuotaForm {
             name("client_id", &self.client_id)?,
         );
         entity.ip = name("ip", &self.ip)?;
-        match entity == QuotaEntity::default() {
-            true => Err(Error::invalid("security.entity_rule")),
-            false => Ok(entity),
+        if entity == QuotaEntity::default() {
+            Err(Error::invalid("security.entity_rule"))
+        } else {
+            Ok(entity)
         }
     }
 
@@ -150,9 +151,10 @@ impl QuotaForm {
         let changes: Vec<Change> = changes
             .filter(|it| self.replace || it.1.is_some())
             .collect();
-        match is_valid && !changes.is_empty() {
-            true => Ok(changes),
-            false => Err(Error::invalid("security.values_rule")),
+        if is_valid && !changes.is_empty() {
+            Ok(changes)
+        } else {
+            Err(Error::invalid("security.values_rule"))
         }
     }
 }

@@ -138,11 +138,12 @@ where
 /// Returns the name of something new without surrounding spaces, or an error that names `field`.
 pub(super) fn checked_name(field: &str, name: &str) -> Result<String> {
     let name = name.trim();
-    match (1..=NAME_SIZE_MAX).contains(&name.len()) && !name.contains(char::is_control) {
-        true => Ok(name.to_owned()),
-        false => Err(Error::invalid("security.name_rule")
+    if (1..=NAME_SIZE_MAX).contains(&name.len()) && !name.contains(char::is_control) {
+        Ok(name.to_owned())
+    } else {
+        Err(Error::invalid("security.name_rule")
             .with(field)
-            .with(NAME_SIZE_MAX)),
+            .with(NAME_SIZE_MAX))
     }
 }
 

@@ -28,9 +28,10 @@ fn check(results: Vec<TopicResult>) -> Result<(), ClientError> {
 }
 
 fn check_count(count: i32) -> Result<i32> {
-    match (1..=PARTITION_COUNT_MAX).contains(&count) {
-        true => Ok(count),
-        false => Err(Error::invalid("topics.count_rule").with(PARTITION_COUNT_MAX)),
+    if (1..=PARTITION_COUNT_MAX).contains(&count) {
+        Ok(count)
+    } else {
+        Err(Error::invalid("topics.count_rule").with(PARTITION_COUNT_MAX))
     }
 }
 
@@ -94,9 +95,10 @@ pub(super) async fn create(cx: Context, Input(input): Input<Creation>) -> Result
     cx.audited("topic.create", name, &detail.join(" "), create)
         .await?;
     cx.cluster.refresh_until(|it| is_ready(it, name, 1)).await;
-    let location = match cx.cluster.snapshot().topics.contains_key(name) {
-        true => cx.topic_link(name),
-        false => cx.link("/topics"),
+    let location = if cx.cluster.snapshot().topics.contains_key(name) {
+        cx.topic_link(name)
+    } else {
+        cx.link("/topics")
     };
     cx.done(location, cx.t1("ui.created", name))
 }

@@ -40,9 +40,10 @@ pub(super) fn compress(payload: &[u8], level: Option<i32>, out: &mut Vec<u8>) {
         } else {
             compressed = lz4_flex::block::compress(block);
         }
-        let (stored, flag) = match compressed.len() < block.len() {
-            true => (&compressed[..], 0),
-            false => (block, UNCOMPRESSED_BIT),
+        let (stored, flag) = if compressed.len() < block.len() {
+            (&compressed[..], 0)
+        } else {
+            (block, UNCOMPRESSED_BIT)
         };
         out.extend_from_slice(&(stored.len() as u32 | flag).to_le_bytes());
         out.extend_from_slice(stored);

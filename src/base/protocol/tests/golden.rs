@@ -55,9 +55,10 @@ fn recode<R: Request>(
 ) -> Option<Result<Bytes, String>> {
     fn typed<T: Decodable + Encodable>(version: i16, mut body: Bytes) -> Result<Bytes, String> {
         let message = T::decode(&mut body, version).map_err(|error| error.to_string())?;
-        match body.is_empty() {
-            true => Ok(encoded(&message, version)),
-            false => Err(format!("{} bytes left", body.len())),
+        if body.is_empty() {
+            Ok(encoded(&message, version))
+        } else {
+            Err(format!("{} bytes left", body.len()))
         }
     }
     // The crate's responses reach further than its requests for three APIs: no harm in checking.

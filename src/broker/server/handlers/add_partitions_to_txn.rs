@@ -26,9 +26,10 @@ const BROKER_VERSION_MIN: i16 = 4;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AddPartitionsToTxnRequest = call.decode(body)?;
-    match call.header.api_version < BROKER_VERSION_MIN {
-        true => Ok(for_producer(call, request)),
-        false => for_broker(call, request),
+    if call.header.api_version < BROKER_VERSION_MIN {
+        Ok(for_producer(call, request))
+    } else {
+        for_broker(call, request)
     }
 }
 

@@ -102,9 +102,10 @@ impl Call {
                 message,
             });
         }
-        let altered = match asked.resources.is_empty() {
-            true => Some(Ok(Vec::new())),
-            false => self.store_configs(asked, change).await,
+        let altered = if asked.resources.is_empty() {
+            Some(Ok(Vec::new()))
+        } else {
+            self.store_configs(asked, change).await
         };
         if let Some(stores) = &self.node.stores
             && change != StoreChange::None

@@ -89,9 +89,10 @@ pub(super) fn by_topic<'a>(
 
 impl Call {
     pub(super) fn authorize_on_cluster(&self, operation: AclOperation) -> Result<(), Rejection> {
-        match self.is_authorized(operation, Resource::Cluster) {
-            true => Ok(()),
-            false => Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED.into()),
+        if self.is_authorized(operation, Resource::Cluster) {
+            Ok(())
+        } else {
+            Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED.into())
         }
     }
 

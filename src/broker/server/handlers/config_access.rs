@@ -59,9 +59,10 @@ pub(super) fn authorize(
             "Cluster authorization failed.",
         ),
     };
-    match call.is_authorized(operation, resource) {
-        true => Ok(()),
-        false => Err((error, message)),
+    if call.is_authorized(operation, resource) {
+        Ok(())
+    } else {
+        Err((error, message))
     }
 }
 

@@ -50,9 +50,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 .collect(),
             validate_only: request.validate_only,
         };
-        let created = match allowed.is_empty() {
-            true => Some(Ok(Vec::new())),
-            false => call.node.shard.create_topics(asked).await,
+        let created = if allowed.is_empty() {
+            Some(Ok(Vec::new()))
+        } else {
+            call.node.shard.create_topics(asked).await
         };
         let created = created.ok_or(CloseReason::Stopping)?;
         let description = call.node.shard.broker_settings().describe_topics();

@@ -104,9 +104,10 @@ fn denial(call: &Call, topic: &TopicReference) -> Option<DeleteTopicResult> {
     };
     let resource = Resource::Topic(&name);
     let may_delete = call.is_authorized(AclOperation::Delete, resource);
-    let may_describe = match may_delete {
-        true => call.is_authorized(AclOperation::Describe, resource),
-        false => call.is_permitted(AclOperation::Describe, resource),
+    let may_describe = if may_delete {
+        call.is_authorized(AclOperation::Describe, resource)
+    } else {
+        call.is_permitted(AclOperation::Describe, resource)
     };
     let is_unknown = || call.node.shard.topic_by_name(&name).is_none();
     let error = match (may_describe, may_delete) {

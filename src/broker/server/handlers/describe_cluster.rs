@@ -39,9 +39,10 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
         CONTROLLERS => controllers(call),
         _ => brokers(call, request.include_fenced_brokers),
     };
-    let operations = match request.include_cluster_authorized_operations {
-        true => call.authorized_operations(Resource::Cluster),
-        false => OPERATIONS_NOT_ASKED,
+    let operations = if request.include_cluster_authorized_operations {
+        call.authorized_operations(Resource::Cluster)
+    } else {
+        OPERATIONS_NOT_ASKED
     };
     let mut response = nodes
         .with_endpoint_type(request.endpoint_type)

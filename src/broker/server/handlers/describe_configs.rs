@@ -99,11 +99,12 @@ async fn results(call: &Call, request: &DescribeConfigsRequest) -> Result<Vec<By
             results.push(result.clone());
             continue;
         }
-        let described = match is_described {
-            true => authorize(call, resource).and_then(|()| describer.describe(resource)),
-            false => Err(invalid(format!(
+        let described = if is_described {
+            authorize(call, resource).and_then(|()| describer.describe(resource))
+        } else {
+            Err(invalid(format!(
                 "A request may describe at most {RESOURCES_MAX} resources."
-            ))),
+            )))
         };
         let result = encode_described_configs(version, &result(call, resource, described))?;
         size += result.len();
@@ -310,9 +311,10 @@ impl Form {
         }
         if self.synonyms {
             let synonyms = described.synonyms.into_iter().map(|synonym| {
-                let name = match synonym.name == key.name {
-                    true => name.clone(),
-                    false => StrBytes::from_static_str(synonym.name),
+                let name = if synonym.name == key.name {
+                    name.clone()
+                } else {
+                    StrBytes::from_static_str(synonym.name)
                 };
                 DescribeConfigsSynonym::default()
                     .with_name(name)

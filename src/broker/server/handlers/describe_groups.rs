@@ -44,10 +44,10 @@ fn failed(call: &Call, failure: Failure) -> DescribedGroup {
         return DescribedGroup::default().with_error_code(call.code_of(&failure));
     }
     let dead = DescribedGroup::default().with_group_state("Dead".into());
-    match call.header.api_version >= NOT_FOUND_VERSION_MIN {
-        true => dead
-            .with_error_code(call.code_of(&failure))
-            .with_error_message(message_of(failure)),
-        false => dead,
+    if call.header.api_version >= NOT_FOUND_VERSION_MIN {
+        dead.with_error_code(call.code_of(&failure))
+            .with_error_message(message_of(failure))
+    } else {
+        dead
     }
 }

@@ -85,12 +85,13 @@ fn find(call: &Call, topic: &TopicRequest, number: i32) -> Result<TopicIdPartiti
         let message = Some(message.to_owned());
         (KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message)
     })?;
-    match view.has_partition(number) {
-        true => Ok(TopicIdPartition {
+    if view.has_partition(number) {
+        Ok(TopicIdPartition {
             topic_id: view.topic_id,
             partition: number,
-        }),
-        false => Err((KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None)),
+        })
+    } else {
+        Err((KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None))
     }
 }
 

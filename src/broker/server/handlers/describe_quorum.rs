@@ -70,9 +70,10 @@ fn unknown_partitions(call: &Call, request: &DescribeQuorumRequest) -> DescribeQ
 fn described(call: &Call, quorum: &QuorumDescription) -> DescribeQuorumResponse {
     let has_nodes = call.header.api_version >= NODES_VERSION_MIN;
     let state = |replica: &quorum::ReplicaState| {
-        let directory_id = match has_nodes {
-            true => Uuid::from_bytes(replica.directory_id.0),
-            false => Uuid::nil(),
+        let directory_id = if has_nodes {
+            Uuid::from_bytes(replica.directory_id.0)
+        } else {
+            Uuid::nil()
         };
         ReplicaState::default()
             .with_replica_id(BrokerId(replica.node_id))
@@ -91,9 +92,10 @@ fn described(call: &Call, quorum: &QuorumDescription) -> DescribeQuorumResponse 
         .with_topic_name(TopicName(StrBytes::from_static_str(CLUSTER_METADATA_TOPIC)))
         .with_partitions(vec![partition]);
     let response = DescribeQuorumResponse::default().with_topics(vec![topic]);
-    match has_nodes {
-        true => response.with_nodes(nodes(call, quorum)),
-        false => response,
+    if has_nodes {
+        response.with_nodes(nodes(call, quorum))
+    } else {
+        response
     }
 }
 

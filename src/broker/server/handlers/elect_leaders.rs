@@ -95,8 +95,9 @@ fn rejected(
             .with_partition_result(partitions.collect())
     });
     let response = ElectLeadersResponse::default().with_replica_election_results(topics.collect());
-    match call.header.api_version >= ERROR_CODE_VERSION_MIN {
-        true => response.with_error_code(rejection.code),
-        false => response,
+    if call.header.api_version >= ERROR_CODE_VERSION_MIN {
+        response.with_error_code(rejection.code)
+    } else {
+        response
     }
 }

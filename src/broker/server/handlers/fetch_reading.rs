@@ -593,9 +593,10 @@ fn find_topic(
     } else if by_id {
         let view = shard.topic(from_uuid(topic.topic_id));
         let view = view.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_ID)?;
-        match is_follower || call.is_authorized_on_topic_id(AclOperation::Read, view.topic_id) {
-            true => Ok(view),
-            false => denied,
+        if is_follower || call.is_authorized_on_topic_id(AclOperation::Read, view.topic_id) {
+            Ok(view)
+        } else {
+            denied
         }
     } else if !is_follower && !call.is_authorized(AclOperation::Read, Resource::Topic(&topic.topic))
     {

@@ -43,9 +43,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let request: FindCoordinatorRequest = call.decode(body)?;
     let key_type = request.key_type;
     let wants_shard = request.unknown_tagged_fields.contains_key(&OWNER_SHARD_TAG);
-    let keys = match call.header.api_version < KEY_LIST_VERSION_MIN {
-        true => vec![request.key],
-        false => request.coordinator_keys,
+    let keys = if call.header.api_version < KEY_LIST_VERSION_MIN {
+        vec![request.key]
+    } else {
+        request.coordinator_keys
     };
     Ok(Box::pin(async move {
         let is_allowed = |key: &StrBytes| authorize(&call, key_type, key).is_ok();
@@ -79,9 +80,10 @@ fn authorize(call: &Call, key_type: i8, key: &str) -> Result<(), KafkaErrorCode>
         }
         _ => return Err(KafkaErrorCode::INVALID_REQUEST),
     };
-    match call.is_authorized(AclOperation::Describe, resource) {
-        true => Ok(()),
-        false => Err(denied),
+    if call.is_authorized(AclOperation::Describe, resource) {
+        Ok(())
+    } else {
+        Err(denied)
     }
 }
 

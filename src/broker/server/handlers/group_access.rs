@@ -158,9 +158,10 @@ impl Call {
             return Err(KafkaErrorCode::MESSAGE_TOO_LARGE.into());
         }
         // One large group must fit however small the budget is.
-        match self.has_room_for(1, size.min(self.node.decoded_memory.capacity() / 2)) {
-            true => Ok(part),
-            false => Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into()),
+        if self.has_room_for(1, size.min(self.node.decoded_memory.capacity() / 2)) {
+            Ok(part)
+        } else {
+            Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into())
         }
     }
 

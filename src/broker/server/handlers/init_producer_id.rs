@@ -95,11 +95,10 @@ fn authorize(call: &Call, request: &InitProducerIdRequest) -> Result<(), KafkaEr
     }
     let is_allowed = call.is_permitted(AclOperation::IdempotentWrite, Resource::Cluster)
         || call.is_permitted_on_any_topic(AclOperation::Write);
-    match is_allowed {
-        true => Ok(()),
-        false => {
-            call.report_denial(AclOperation::IdempotentWrite, Resource::Cluster);
-            Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED)
-        }
+    if is_allowed {
+        Ok(())
+    } else {
+        call.report_denial(AclOperation::IdempotentWrite, Resource::Cluster);
+        Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED)
     }
 }

@@ -379,9 +379,10 @@ fn partition_response(
                 response.replica_nodes.retain(is_live);
                 response.isr_nodes.retain(is_live);
             }
-            match response.replica_nodes.len() < partition.replicas.len() {
-                true => KafkaErrorCode::REPLICA_NOT_AVAILABLE,
-                false => KafkaErrorCode::NONE,
+            if response.replica_nodes.len() < partition.replicas.len() {
+                KafkaErrorCode::REPLICA_NOT_AVAILABLE
+            } else {
+                KafkaErrorCode::NONE
             }
         }
         Err(NoLeader::ListenerNotFound) if version >= LISTENER_NOT_FOUND_VERSION_MIN => {

@@ -74,16 +74,14 @@ pub(super) fn keep_known(
         };
         topic.name = name;
     }
-    let (error, count) = match call.is_authorized(AclOperation::Read, Resource::Topic(&topic.name))
-    {
-        false => (KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED, 0),
-        true => {
-            let view = call.node.shard.topic_by_name(&topic.name);
-            (
-                KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                view.map_or(0, |it| it.partition_count),
-            )
-        }
+    let (error, count) = if call.is_authorized(AclOperation::Read, Resource::Topic(&topic.name)) {
+        let view = call.node.shard.topic_by_name(&topic.name);
+        (
+            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            view.map_or(0, |it| it.partition_count),
+        )
+    } else {
+        (KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED, 0)
     };
     let unknown = with_error(topic, error.code(), |index| !(0..count).contains(&index));
     if !unknown.partitions.is_empty() {

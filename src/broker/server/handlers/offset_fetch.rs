@@ -130,15 +130,16 @@ async fn fetch_one(call: &Call, request: OffsetFetchRequest) -> OffsetFetchRespo
         Err(failure) => failure,
     };
     let code = call.code_of(&failure);
-    match call.header.api_version >= GROUP_ERROR_VERSION_MIN {
-        true => OffsetFetchResponse::default().with_error_code(code),
-        false => of_one_group(
+    if call.header.api_version >= GROUP_ERROR_VERSION_MIN {
+        OffsetFetchResponse::default().with_error_code(code)
+    } else {
+        of_one_group(
             topics
                 .into_iter()
                 .flatten()
                 .map(|it| failed(it, code))
                 .collect(),
-        ),
+        )
     }
 }
 

@@ -32,9 +32,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 || call.is_authorized(AclOperation::Describe, Resource::Topic(&topic.topic));
             let view = call.node.shard.topic_by_name(&topic.topic);
             for partition in &topic.partitions {
-                let item = match is_allowed {
-                    true => item(view.as_ref(), partition),
-                    false => Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED),
+                let item = if is_allowed {
+                    item(view.as_ref(), partition)
+                } else {
+                    Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED)
                 };
                 slots.push(item.as_ref().err().copied());
                 items.extend(item);

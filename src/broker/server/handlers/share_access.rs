@@ -56,9 +56,10 @@ pub(super) fn serve<R: StateApi>(
                     )),
                 };
                 let outcome = outcome.and_then(|state| {
-                    match call.has_room_for(1, 4 * size_of::<StateBatch>() * state.batches.len()) {
-                        true => Ok(state),
-                        false => Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into()),
+                    if call.has_room_for(1, 4 * size_of::<StateBatch>() * state.batches.len()) {
+                        Ok(state)
+                    } else {
+                        Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into())
                     }
                 });
                 if let Err(failure) = &outcome {

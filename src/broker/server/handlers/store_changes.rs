@@ -38,10 +38,12 @@ impl Call {
         }
         let current = self.node.shard.broker_settings().store_overrides();
         let (wanted, named) = outcome(&resource.change, &current);
-        let change = match named.iter().any(|name| wanted.contains_key(name)) {
-            true => StoreChange::Sets,
-            false if named.is_empty() => return Ok(StoreChange::None),
-            false => StoreChange::Deletes,
+        let change = if named.iter().any(|name| wanted.contains_key(name)) {
+            StoreChange::Sets
+        } else if named.is_empty() {
+            return Ok(StoreChange::None);
+        } else {
+            StoreChange::Deletes
         };
         let Some(stores) = self.node.stores.as_ref().map(Arc::clone) else {
             return match change {

@@ -15,9 +15,10 @@ impl Call {
         operation: AclOperation,
         transactional_id: &str,
     ) -> Result<(), KafkaErrorCode> {
-        match self.is_authorized(operation, Resource::TransactionalId(transactional_id)) {
-            true => Ok(()),
-            false => Err(KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
+        if self.is_authorized(operation, Resource::TransactionalId(transactional_id)) {
+            Ok(())
+        } else {
+            Err(KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
         }
     }
 
@@ -45,9 +46,10 @@ impl Call {
     pub(super) fn producer_error(&self, code: i16, fenced_from: i16) -> i16 {
         let is_unknown =
             code == KafkaErrorCode::PRODUCER_FENCED.code() && self.header.api_version < fenced_from;
-        self.counted(match is_unknown {
-            true => KafkaErrorCode::INVALID_PRODUCER_EPOCH.code(),
-            false => code,
+        self.counted(if is_unknown {
+            KafkaErrorCode::INVALID_PRODUCER_EPOCH.code()
+        } else {
+            code
         })
     }
 }

@@ -104,9 +104,10 @@ fn for_version(error: KafkaErrorCode, version: i16) -> KafkaErrorCode {
     match error {
         // Clients retry these without looking up the coordinator again.
         KafkaErrorCode::NETWORK_EXCEPTION | KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS => {
-            match version < LOADING_VERSION_MIN {
-                true => KafkaErrorCode::COORDINATOR_NOT_AVAILABLE,
-                false => KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            if version < LOADING_VERSION_MIN {
+                KafkaErrorCode::COORDINATOR_NOT_AVAILABLE
+            } else {
+                KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS
             }
         }
         KafkaErrorCode::NOT_LEADER_OR_FOLLOWER => KafkaErrorCode::NOT_COORDINATOR,

@@ -40,9 +40,12 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let marker = TransactionMarker::from_wire(entry);
         for topic in &entry.topics {
             let indexes = topic.partition_indexes.iter();
-            writes.extend(indexes.map(|&index| match is_authorized {
-                true => start(&call, &topic.name, index, marker),
-                false => Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+            writes.extend(indexes.map(|&index| {
+                if is_authorized {
+                    start(&call, &topic.name, index, marker)
+                } else {
+                    Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+                }
             }));
         }
     }

@@ -173,11 +173,12 @@ impl Monitor {
     }
 
     fn check_tracking(&self) -> Result<(), ProfileError> {
-        match self.config.tracks_slow_requests() {
-            true => Ok(()),
-            false => Err(ProfileError::Disabled(
+        if self.config.tracks_slow_requests() {
+            Ok(())
+        } else {
+            Err(ProfileError::Disabled(
                 "profiling is disabled by metrics.profiling.enable=false".to_owned(),
-            )),
+            ))
         }
     }
 

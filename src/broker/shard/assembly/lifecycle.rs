@@ -133,9 +133,10 @@ impl Shard {
         let disk = prepare::report_disks(&prepared.directories, &core.opened_directories());
         journals::load_on_all_shards(core, directories).await?;
         clock::file::load(core).await?;
-        let partition_count = match prepared.is_cluster {
-            true => cluster::start::start(core, &prepared, sockets).await?,
-            false => start_single_node(core, prepared.first_release, sockets.endpoints).await?,
+        let partition_count = if prepared.is_cluster {
+            cluster::start::start(core, &prepared, sockets).await?
+        } else {
+            start_single_node(core, prepared.first_release, sockets.endpoints).await?
         };
         let release = core.published_image().finalized_release();
         if release < Release::CURRENT {
@@ -307,9 +308,10 @@ async fn register(
         ));
     }
     driver.commit(&outcome.records).await?;
-    match is_behind {
-        true => driver.lead_all_in_latest_epoch().await,
-        false => Ok(()),
+    if is_behind {
+        driver.lead_all_in_latest_epoch().await
+    } else {
+        Ok(())
     }
 }
 

@@ -79,12 +79,13 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
     while node.quorum.active_term() == Some(term) {
         let is_planning = (node.loader.controller.borrow_mut()).step_balancer(core.reactor().now());
         let is_tick = core.reactor().now() >= tick_at;
-        let next = match is_tick {
-            true => Some(Queued {
+        let next = if is_tick {
+            Some(Queued {
                 request: NodeRequest::Control(ClusterRequest::Tick),
                 caller: None,
-            }),
-            false => node.loader.queue.borrow_mut().pop_front(),
+            })
+        } else {
+            node.loader.queue.borrow_mut().pop_front()
         };
         let Some(Queued { request, caller }) = next else {
             if is_planning {

@@ -128,9 +128,10 @@ pub(in crate::shard) fn start_quorum(
     request: QuorumRequest,
 ) {
     let Some(node) = cluster_node(core) else {
-        let reply = match core.is_cluster() {
-            true => Err(KafkaErrorCode::REQUEST_TIMED_OUT),
-            false => Ok(of_single_node(core, &request)),
+        let reply = if core.is_cluster() {
+            Err(KafkaErrorCode::REQUEST_TIMED_OUT)
+        } else {
+            Ok(of_single_node(core, &request))
         };
         return core.send_reply(to, reply);
     };

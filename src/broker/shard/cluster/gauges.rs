@@ -35,9 +35,10 @@ impl Shard {
             scrape.catch_up_times = node.loader.controller.borrow().catch_up_times();
         }
         for broker in image.brokers() {
-            match image.is_unfenced(broker.node_id) {
-                true => scrape.cluster_active_brokers += 1,
-                false => scrape.cluster_fenced_brokers += 1,
+            if image.is_unfenced(broker.node_id) {
+                scrape.cluster_active_brokers += 1
+            } else {
+                scrape.cluster_fenced_brokers += 1
             }
         }
         for partition in image.topics().flat_map(|topic| &topic.partitions) {

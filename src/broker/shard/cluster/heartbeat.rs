@@ -65,9 +65,10 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
             );
         }
         let is_waiting = !has_response || lacks_reports || awaits_drain || !image.is_active(own_id);
-        let interval = match is_waiting {
-            true => config.heartbeat_interval.min(INTERVAL_WHILE_WAITING),
-            false => config.heartbeat_interval,
+        let interval = if is_waiting {
+            config.heartbeat_interval.min(INTERVAL_WHILE_WAITING)
+        } else {
+            config.heartbeat_interval
         };
         let leader = node.quorum.leader_id();
         reactor.sleep(INTERVAL_MIN).await;

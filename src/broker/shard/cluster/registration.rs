@@ -204,9 +204,10 @@ fn registration(
         min_insync_replicas: defaults.min_insync_replicas.unwrap_or(0),
         has_offline_directories: core.misses_directories(),
         // With a new first directory, the controller takes every other replica as lost.
-        found: match previous == directories.first() {
-            true => survey.relocated(image, node_id),
-            false => survey.places().collect(),
+        found: if previous == directories.first() {
+            survey.relocated(image, node_id)
+        } else {
+            survey.places().collect()
         },
         directories,
         faults: faults(core, prepared, image, survey),
@@ -222,9 +223,10 @@ fn faults(
     survey: &Survey,
 ) -> Vec<(TopicIdPartition, ReplicaFault)> {
     let node_id = core.config().node_id;
-    let when_missing = match core.misses_directories() {
-        true => ReplicaFault::MayLackTail,
-        false => ReplicaFault::Lost,
+    let when_missing = if core.misses_directories() {
+        ReplicaFault::MayLackTail
+    } else {
+        ReplicaFault::Lost
     };
     let missing = survey.missing(image, node_id).into_iter();
     let mut faults: Vec<_> = missing.map(|it| (it, when_missing)).collect();

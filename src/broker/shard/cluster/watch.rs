@@ -93,9 +93,10 @@ async fn watch(core: Rc<Core>, node: Rc<ClusterNode>, broker: Arc<BrokerImage>) 
             }
             Err(_) => {}
         }
-        pause = match core.reactor().now().since(began) > pause.max(100 * PAUSE_MIN) {
-            true => PAUSE_MIN,
-            false => (2 * pause).min(PAUSE_MAX),
+        pause = if core.reactor().now().since(began) > pause.max(100 * PAUSE_MIN) {
+            PAUSE_MIN
+        } else {
+            (2 * pause).min(PAUSE_MAX)
         };
         core.reactor().sleep(pause).await;
     }

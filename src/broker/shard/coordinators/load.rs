@@ -188,9 +188,10 @@ async fn replay_batches<L: Loader>(
             }
         }
     }
-    match batches.position() == bytes.len() {
-        true => Ok(()),
-        false => Err(LoadError::Missing(offset)),
+    if batches.position() == bytes.len() {
+        Ok(())
+    } else {
+        Err(LoadError::Missing(offset))
     }
 }
 

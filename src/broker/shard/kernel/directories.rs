@@ -334,9 +334,10 @@ impl Core {
             open: Vec::new(),
         };
         for (index, plan) in plans.iter().enumerate() {
-            let opened = match plan.is_online() {
-                true => Some(self.open_directory(index, plan).await),
-                false => None,
+            let opened = if plan.is_online() {
+                Some(self.open_directory(index, plan).await)
+            } else {
+                None
             };
             directories.open.push(match opened.transpose() {
                 Ok(open) => open,

@@ -164,9 +164,10 @@ impl Core {
 
     /// Returns whether the shard has finished opening its logs at startup.
     pub(in crate::shard) fn is_running(&self) -> bool {
-        match self.is_cluster() {
-            true => self.image().broker(self.config.node_id).is_some(),
-            false => self.server().is_some(),
+        if self.is_cluster() {
+            self.image().broker(self.config.node_id).is_some()
+        } else {
+            self.server().is_some()
         }
     }
 

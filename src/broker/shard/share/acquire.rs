@@ -63,17 +63,16 @@ pub(super) fn acquire(core: &Rc<Core>, from: ShardId, query: &AcquireQuery) -> A
     }
     acquired.is_watching =
         acquired.capacity.is_unused && acquired.partitions.is_empty() && !visited.is_empty();
-    let with_more = match acquired.is_watching {
-        true => {
-            let waiter = Waiter {
-                watcher,
-                min_bytes: query.terms.min_bytes,
-                awaits_load: query.terms.awaits_load,
-            };
-            Shares::of(core).watch(waiter, visited);
-            interrupted
-        }
-        false => visited,
+    let with_more = if acquired.is_watching {
+        let waiter = Waiter {
+            watcher,
+            min_bytes: query.terms.min_bytes,
+            awaits_load: query.terms.awaits_load,
+        };
+        Shares::of(core).watch(waiter, visited);
+        interrupted
+    } else {
+        visited
     };
     for hosted in with_more {
         hosted.wake_next(core);

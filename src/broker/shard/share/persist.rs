@@ -308,9 +308,10 @@ async fn list_offset(shard: &Shard, hosted: &Hosted, spec: OffsetSpec) -> Result
     let listed = shard.list_offsets(vec![item]).await;
     let listed = listed.and_then(|mut all| all.pop());
     let listed = listed.ok_or(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-    match listed.error.is_error() {
-        true => Err(Failure::from(listed.error)),
-        false => Ok(listed.offset),
+    if listed.error.is_error() {
+        Err(Failure::from(listed.error))
+    } else {
+        Ok(listed.offset)
     }
 }
 

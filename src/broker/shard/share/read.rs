@@ -177,9 +177,10 @@ impl Reader {
 
     pub(super) fn drop_unused(&mut self, now: Monotonic, is_memory_wanted: bool) {
         self.ahead.take_if(|ahead| {
-            let time_max = match ahead.is_used || is_memory_wanted {
-                true => UNUSED_TIME_MAX,
-                false => FIRST_USE_TIME_MAX,
+            let time_max = if ahead.is_used || is_memory_wanted {
+                UNUSED_TIME_MAX
+            } else {
+                FIRST_USE_TIME_MAX
             };
             now.since(ahead.used_at) > time_max
         });
@@ -263,9 +264,10 @@ async fn load(
         .of(&log)
         .acquire(COLD_READ_SIZE)
         .await;
-    let found = match has_arrived {
-        true => read(request).await,
-        false => Ok(None),
+    let found = if has_arrived {
+        read(request).await
+    } else {
+        Ok(None)
     };
     let (mut ahead, mut error) = (None, None);
     match found {
@@ -343,9 +345,10 @@ async fn read_local(
     let permit = log.cold_permit(&request).await;
     let (batches, _) = log.read_cold_with_permit(request, permit).await?;
     let offsets = request.offset..batches.next_offset;
-    let aborted = match is_read_committed {
-        true => Some(log.aborts(&offsets).await?.into()),
-        false => None,
+    let aborted = if is_read_committed {
+        Some(log.aborts(&offsets).await?.into())
+    } else {
+        None
     };
     let data = match &batches.chunks[..] {
         [whole] => whole.clone(),

@@ -193,9 +193,10 @@ impl Shares {
 impl HostedState {
     /// Returns the offset below which the group may read.
     pub(super) fn read_bound(&self, replica: &Replica) -> i64 {
-        replica.read_bound(match self.is_read_committed {
-            true => Isolation::ReadCommitted,
-            false => Isolation::ReadUncommitted,
+        replica.read_bound(if self.is_read_committed {
+            Isolation::ReadCommitted
+        } else {
+            Isolation::ReadUncommitted
         })
     }
 
@@ -322,9 +323,10 @@ impl Hosted {
 }
 
 fn wake(core: &Core, Watcher { shard, fetch }: Watcher) {
-    match shard == core.reactor().shard() {
-        true => Shares::of(core).wake(fetch, shard),
-        false => core.notify(shard, ShareNotice::Wake(fetch).sent_by(core)),
+    if shard == core.reactor().shard() {
+        Shares::of(core).wake(fetch, shard)
+    } else {
+        core.notify(shard, ShareNotice::Wake(fetch).sent_by(core))
     }
 }
 

@@ -124,9 +124,10 @@ impl Shard {
             // It must reach the owner before the request's other messages.
             let (owner, here) = (core.route(partition), core.reactor().shard());
             let notice = ShareNotice::Joined(Arc::clone(&key.group_id), partition);
-            match owner == here {
-                true => message::receive(core, here, notice),
-                false => core.notify_between_moves(owner, notice.sent_by(core)),
+            if owner == here {
+                message::receive(core, here, notice)
+            } else {
+                core.notify_between_moves(owner, notice.sent_by(core))
             }
         }
         Ok(ShareSession {

@@ -334,9 +334,10 @@ impl ControllerDriver {
         }
         let (now, index) = (self.core.reactor().now(), self.end_offset().unsigned_abs());
         let decision = self.controller.decide_cluster(now, index, request);
-        match decision.records.is_empty() {
-            true => decision.reply,
-            false => rejected,
+        if decision.records.is_empty() {
+            decision.reply
+        } else {
+            rejected
         }
     }
 
@@ -374,14 +375,17 @@ impl ControllerDriver {
         if needs_format_2 && self.raise_format_version().await.is_err() {
             return done(Err(KafkaErrorCode::KAFKA_STORAGE_ERROR));
         }
-        let altered = match is_tried {
-            true => Vec::new(),
-            false => altered(&outcome.reply),
+        let altered = if is_tried {
+            Vec::new()
+        } else {
+            altered(&outcome.reply)
         };
-        let mut delta = match outcome.records.is_empty() {
-            true if altered.is_empty() => return done(Ok(outcome.reply)),
-            true => MetadataDelta::default(),
-            false => self.commit(&outcome.records).await?,
+        let mut delta = if !outcome.records.is_empty() {
+            self.commit(&outcome.records).await?
+        } else if altered.is_empty() {
+            return done(Ok(outcome.reply));
+        } else {
+            MetadataDelta::default()
         };
         delta.configs_changed.extend(altered);
         Ok((Ok(outcome.reply), self.publish(delta).await))

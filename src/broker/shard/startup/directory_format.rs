@@ -48,9 +48,10 @@ pub(in crate::shard) async fn origin(disk: &Disk, path: &Path) -> std::io::Resul
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let is_under_way = has(disk, path, &[KAFKAS_META_PROPERTIES]).await?.is_some();
-            return Ok(match is_under_way {
-                true => Origin::TakeOverUnderWay,
-                false => Origin::Ours,
+            return Ok(if is_under_way {
+                Origin::TakeOverUnderWay
+            } else {
+                Origin::Ours
             });
         }
         Err(error) => return Err(error),

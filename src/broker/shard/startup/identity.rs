@@ -75,9 +75,10 @@ impl KnownTopics<'_> {
             None => left.map(Identity::Stray).or_else(|| {
                 let topic_id = said?;
                 let known = self.image.topic(topic_id);
-                Some(match known.is_some_and(|topic| *topic.name != *name) {
-                    true => Identity::Stray(topic_id),
-                    false => Identity::Unknown(topic_id),
+                Some(if known.is_some_and(|topic| *topic.name != *name) {
+                    Identity::Stray(topic_id)
+                } else {
+                    Identity::Unknown(topic_id)
                 })
             }),
             Some(named) if is_nearly(text, named.topic_id) => Some(Identity::Flipped(named)),

@@ -454,16 +454,15 @@ async fn check_place(
     if index == METADATA_DIRECTORY {
         return Ok(());
     }
-    match has_metadata(disk, path).await.map_err(Trouble::Disk)? {
-        false => Ok(()),
-        true => {
-            let what = format!(
-                "contains the metadata log ({METADATA_LOG}), but log.dirs starts with {}; list \
+    if has_metadata(disk, path).await.map_err(Trouble::Disk)? {
+        let what = format!(
+            "contains the metadata log ({METADATA_LOG}), but log.dirs starts with {}; list \
                  the directory with the metadata log first",
-                config.log_dirs[METADATA_DIRECTORY].display()
-            );
-            Err(Trouble::Mistake(ShardError::directory(path, what)))
-        }
+            config.log_dirs[METADATA_DIRECTORY].display()
+        );
+        Err(Trouble::Mistake(ShardError::directory(path, what)))
+    } else {
+        Ok(())
     }
 }
 
@@ -499,9 +498,10 @@ async fn format_directory(
         return Err(Trouble::Mistake(ShardError::directory(path, what)));
     }
     sync_ancestors(disk, path).await.map_err(Trouble::Disk)?;
-    let text = match membership.has_cluster_format {
-        true => properties.encode_for_cluster(&membership.first_quorum),
-        false => properties.encode(),
+    let text = if membership.has_cluster_format {
+        properties.encode_for_cluster(&membership.first_quorum)
+    } else {
+        properties.encode()
     };
     let written = (disk.write_file(&path.join(META_PROPERTIES), text.into_bytes())).await;
     written.map_err(|error| fail(format!("cannot write {META_PROPERTIES}: {error}")))?;
@@ -515,9 +515,10 @@ async fn format_directory(
 async fn sync_ancestors(disk: &Disk, path: &Path) -> Result<(), ShardError> {
     for ancestor in path.ancestors().skip(1) {
         // The last ancestor of a relative path is empty.
-        let ancestor = match ancestor.as_os_str().is_empty() {
-            true => Path::new("."),
-            false => ancestor,
+        let ancestor = if ancestor.as_os_str().is_empty() {
+            Path::new(".")
+        } else {
+            ancestor
         };
         match disk.sync_dir(ancestor).await {
             Ok(()) => {}
@@ -596,12 +597,13 @@ fn describe(directory: &PreparedDirectory, caveats: &[Caveat], is_named: bool) -
         facts.total_bytes as f64 / 1e9
     )];
     lines.extend(caveats.iter().map(Caveat::to_string));
-    match is_named {
-        true => lines
+    if is_named {
+        lines
             .into_iter()
             .map(|line| format!("{}: {line}", directory.path.display()))
-            .collect(),
-        false => lines,
+            .collect()
+    } else {
+        lines
     }
 }
 

@@ -130,12 +130,12 @@ impl Shard {
         transactional_id: StrBytes,
         call: TransactionCall,
     ) -> impl Future<Output = Outcome> + use<> {
-        let asked = match transactional_id.is_empty() {
-            true => Err(KafkaErrorCode::INVALID_REQUEST),
-            false => self
-                .partition_of_key(TRANSACTION_STATE_TOPIC, &transactional_id)
+        let asked = if transactional_id.is_empty() {
+            Err(KafkaErrorCode::INVALID_REQUEST)
+        } else {
+            self.partition_of_key(TRANSACTION_STATE_TOPIC, &transactional_id)
                 .map(|partition| self.ask_transaction_partition(partition, transactional_id, call))
-                .ok_or(KafkaErrorCode::NOT_COORDINATOR),
+                .ok_or(KafkaErrorCode::NOT_COORDINATOR)
         };
         async move { asked?.await }
     }

@@ -168,22 +168,24 @@ impl Shard {
             id: call.producer_id.0,
             epoch: call.producer_epoch,
         };
-        let question = match call.verify_only {
-            true => TransactionCall::Verify {
+        let question = if call.verify_only {
+            TransactionCall::Verify {
                 producer,
                 partitions,
-            },
-            false => TransactionCall::Add {
+            }
+        } else {
+            TransactionCall::Add {
                 producer,
                 partitions,
                 is_implicit: is_from_broker,
-            },
+            }
         };
-        let asked = match is_valid {
-            true => Ok(self.ask_transaction_coordinator(call.transactional_id.0, question)),
-            false => Err(results(&call.topics, |name, index| {
+        let asked = if is_valid {
+            Ok(self.ask_transaction_coordinator(call.transactional_id.0, question))
+        } else {
+            Err(results(&call.topics, |name, index| {
                 fault(name, index).or(Some(KafkaErrorCode::OPERATION_NOT_ATTEMPTED))
-            })),
+            }))
         };
         let topics = call.topics;
         async move {

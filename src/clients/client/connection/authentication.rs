@@ -159,9 +159,12 @@ impl Shared {
     async fn log_in(&self, sasl: &SaslClient) -> Result<(ClientExchange, Vec<u8>), ClientError> {
         let kdc_time_max = KDC_TIME_MAX.min(self.request_timeout / 2);
         let started = log_in(&self.reactor, sasl, &self.host, kdc_time_max).await;
-        started.map_err(|error| match error.is_retriable {
-            true => self.broken(error),
-            false => ClientError::authentication(&self.peer, error),
+        started.map_err(|error| {
+            if error.is_retriable {
+                self.broken(error)
+            } else {
+                ClientError::authentication(&self.peer, error)
+            }
         })
     }
 

@@ -75,9 +75,10 @@ impl Protocol for Classic<'_> {
         let request = |version| {
             let request = LeaveGroupRequest::default().with_group_id(coordinator.group_id());
             let member = MemberIdentity::default().with_member_id(member_id.clone());
-            match version >= BATCHED_LEAVE_FROM {
-                true => request.with_members(vec![member]),
-                false => request.with_member_id(member.member_id),
+            if version >= BATCHED_LEAVE_FROM {
+                request.with_members(vec![member])
+            } else {
+                request.with_member_id(member.member_id)
             }
         };
         let response = coordinator.call(request).await?;
@@ -215,9 +216,10 @@ impl<'a> Classic<'a> {
         let names = assignment::subscribed_topics(&members);
         let counts = topics::partition_counts(self.shared, &names).await?;
         // A static leader that has restarted only resumes watching the metadata (KIP-814).
-        let assignments = match joined.skip_assignment {
-            true => Vec::new(),
-            false => assignment::assign(assignor, &counts, members),
+        let assignments = if joined.skip_assignment {
+            Vec::new()
+        } else {
+            assignment::assign(assignor, &counts, members)
         };
         Ok((assignments, counts))
     }

@@ -252,9 +252,10 @@ async fn reconcile<T>(shared: &Shared, progress: &RefCell<Progress>) -> T {
             progress.borrow_mut().held.clone_from(&target);
             shared.changed.notify_all();
         }
-        match target.len() == granted_count {
-            true => backoff.reset(),
-            false => shared.reactor.sleep(backoff.next(&shared.reactor)).await,
+        if target.len() == granted_count {
+            backoff.reset()
+        } else {
+            shared.reactor.sleep(backoff.next(&shared.reactor)).await
         }
         applied = Some(target);
     }

@@ -316,9 +316,10 @@ impl Consumer {
     }
 
     pub(super) async fn auto_commit_now(&self) -> Result<(), ConsumerError> {
-        match self.shared.options.commits_automatically() {
-            true => self.commit().await,
-            false => Ok(()),
+        if self.shared.options.commits_automatically() {
+            self.commit().await
+        } else {
+            Ok(())
         }
     }
 

@@ -316,18 +316,22 @@ impl Shared {
                 .with_partition_max_bytes(self.options.partition_max_bytes);
             let id = to_uuid(part.topic_id);
             let by_id = version >= TOPIC_IDS_FROM;
-            let same = |topic: &&mut FetchTopic| match by_id {
-                true => topic.topic_id == id,
-                false => topic.topic.0.as_str() == name,
+            let same = |topic: &&mut FetchTopic| {
+                if by_id {
+                    topic.topic_id == id
+                } else {
+                    topic.topic.0.as_str() == name
+                }
             };
             if let Some(topic) = topics.iter_mut().find(same) {
                 topic.partitions.push(partition);
                 continue;
             }
             let topic = FetchTopic::default().with_partitions(vec![partition]);
-            topics.push(match by_id {
-                true => topic.with_topic_id(id),
-                false => topic.with_topic(TopicName(StrBytes::from_string(name.to_owned()))),
+            topics.push(if by_id {
+                topic.with_topic_id(id)
+            } else {
+                topic.with_topic(TopicName(StrBytes::from_string(name.to_owned())))
             });
         }
         let max_wait_ms = i32::try_from(self.options.max_wait.as_millis()).unwrap_or(i32::MAX);
@@ -442,9 +446,10 @@ impl Shared {
                 Isolation::ReadUncommitted => Vec::new(),
             },
         };
-        let crc_check = match self.options.check_crcs {
-            true => CrcCheck::Verify,
-            false => CrcCheck::Skip,
+        let crc_check = if self.options.check_crcs {
+            CrcCheck::Verify
+        } else {
+            CrcCheck::Skip
         };
         let corruption = fetched.truncate_to_valid(crc_check);
         assigned.position = fetched.next_offset;
@@ -756,12 +761,11 @@ async fn poll(
 fn forgotten(version: i16, plan: &Plan) -> Vec<ForgottenTopic> {
     let topics = plan.forgotten.iter().map(|(partition, id)| {
         let topic = ForgottenTopic::default().with_partitions(vec![partition.partition]);
-        match version >= TOPIC_IDS_FROM {
-            true => topic.with_topic_id(to_uuid(*id)),
-            false => {
-                let name = StrBytes::from_string(partition.topic.to_string());
-                topic.with_topic(TopicName(name))
-            }
+        if version >= TOPIC_IDS_FROM {
+            topic.with_topic_id(to_uuid(*id))
+        } else {
+            let name = StrBytes::from_string(partition.topic.to_string());
+            topic.with_topic(TopicName(name))
         }
     });
     topics.collect()

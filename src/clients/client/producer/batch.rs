@@ -347,10 +347,7 @@ fn halves(batch: &[u8], compression: Compression) -> (BatchBuilder, BatchBuilder
         let record = record.expect(OURS);
         let is_last = first.record_count() + 1 == batch.record_count;
         let is_full = is_last || first.size_in_bytes() >= HEADER_SIZE + size;
-        let half = match is_full {
-            true => &mut second,
-            false => &mut first,
-        };
+        let half = if is_full { &mut second } else { &mut first };
         let headers: Vec<Header<'_>> = record.headers.collect();
         half.append(record.timestamp, record.key, record.value, &headers);
     }

@@ -158,9 +158,10 @@ impl Shared {
     /// Records whether a broker for which batches were ready has taken any.
     pub(super) fn offered(&self, node: NodeId, now: Monotonic, has_taken: bool) {
         if let Some(broker) = self.brokers.borrow_mut().get_mut(&node) {
-            broker.blocked_since = match has_taken {
-                true => None,
-                false => Some(broker.blocked_since.unwrap_or(now)),
+            broker.blocked_since = if has_taken {
+                None
+            } else {
+                Some(broker.blocked_since.unwrap_or(now))
             };
         }
     }

@@ -174,10 +174,11 @@ impl TopicProducer {
     pub async fn send(&self, record: &ProducerRecord<'_>) -> Result<Delivery, ClientError> {
         let transactions = self.handle.shared.transactions.as_deref();
         let _sending = transactions.map(Transactions::start_send).transpose()?;
-        let sent = match self.handle.shared.options.interceptors.is_empty() {
-            true => self.enqueue(record).await,
+        let sent = if self.handle.shared.options.interceptors.is_empty() {
+            self.enqueue(record).await
+        } else {
             // Boxed to keep the future small for producers without interceptors.
-            false => Box::pin(self.send_intercepted(record)).await,
+            Box::pin(self.send_intercepted(record)).await
         };
         if let (Some(transactions), Err(error)) = (transactions, &sent) {
             transactions.fail(TransactionError::from_client(error));
@@ -379,10 +380,12 @@ impl TopicProducer {
         let queued = |index: usize| -> Option<usize> {
             let partition = partitions.get(index)?;
             let leader = partition.leader.get()?;
-            match shared.options.is_adaptive {
-                true if !shared.takes_batches(leader, now) => None,
-                true => Some(partition.queue.borrow().batches.len()),
-                false => Some(0),
+            if !shared.options.is_adaptive {
+                Some(0)
+            } else if !shared.takes_batches(leader, now) {
+                None
+            } else {
+                Some(partition.queue.borrow().batches.len())
             }
         };
         let (count, random) = (partitions.len(), || shared.reactor.random());

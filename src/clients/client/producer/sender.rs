@@ -92,9 +92,10 @@ impl Shared {
             let waiters = [idle.clone(), work.clone()];
             Rc::new(Transactions::new(client, id, timeout, waiters))
         });
-        let identity = match options.is_idempotent && transactions.is_none() {
-            true => Identity::Unknown,
-            false => Identity::NotNeeded,
+        let identity = if options.is_idempotent && transactions.is_none() {
+            Identity::Unknown
+        } else {
+            Identity::NotNeeded
         };
         Rc::new(Shared {
             client: client.clone(),

@@ -80,12 +80,15 @@ impl Shared {
     /// Settles the batches of a request that has no response.
     fn settle_written(&self, connection: &Connection, batches: Vec<Sent>, is_written: bool) {
         let error = || connection.ended().unwrap_or(ClientError::Closed);
-        self.settle_all(batches, || match is_written {
-            true => Verdict::Acknowledged(Acknowledged {
-                base_offset: -1,
-                log_append_time: None,
-            }),
-            false => Verdict::Retry(error()),
+        self.settle_all(batches, || {
+            if is_written {
+                Verdict::Acknowledged(Acknowledged {
+                    base_offset: -1,
+                    log_append_time: None,
+                })
+            } else {
+                Verdict::Retry(error())
+            }
         });
     }
 

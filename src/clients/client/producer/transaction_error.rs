@@ -123,9 +123,10 @@ impl TransactionError {
 
     /// Changes the kind, unless the error is fatal.
     pub(super) fn or_kind(self, kind: TransactionErrorKind) -> Self {
-        match self.is_fatal() {
-            true => self,
-            false => TransactionError { kind, ..self },
+        if self.is_fatal() {
+            self
+        } else {
+            TransactionError { kind, ..self }
         }
     }
 

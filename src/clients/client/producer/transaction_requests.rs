@@ -187,9 +187,10 @@ impl Transactions {
 
     /// Returns the newest version of EndTxn and TxnOffsetCommit for the protocol in use.
     fn version_max(&self) -> i16 {
-        match self.is_v2.get() {
-            true => i16::MAX,
-            false => COORDINATOR_V2_FROM - 1,
+        if self.is_v2.get() {
+            i16::MAX
+        } else {
+            COORDINATOR_V2_FROM - 1
         }
     }
 

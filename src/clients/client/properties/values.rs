@@ -193,9 +193,10 @@ fn servers(value: &str) -> Parsed<Vec<String>> {
     for server in &servers {
         BrokerAddress::parse(server).map_err(|error| error.to_string())?;
     }
-    match servers.is_empty() {
-        true => Err("expected at least one HOST:PORT".to_owned()),
-        false => Ok(servers),
+    if servers.is_empty() {
+        Err("expected at least one HOST:PORT".to_owned())
+    } else {
+        Ok(servers)
     }
 }
 

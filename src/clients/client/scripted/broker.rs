@@ -438,9 +438,10 @@ impl Broker {
             .into_iter()
             .enumerate()
             .map(|(index, topic)| {
-                let code = match index > 0 && throttle_time_ms > 0 {
-                    true => KafkaErrorCode::THROTTLING_QUOTA_EXCEEDED,
-                    false => KafkaErrorCode::NONE,
+                let code = if index > 0 && throttle_time_ms > 0 {
+                    KafkaErrorCode::THROTTLING_QUOTA_EXCEEDED
+                } else {
+                    KafkaErrorCode::NONE
                 };
                 CreatableTopicResult::default()
                     .with_name(topic.name)
@@ -487,9 +488,10 @@ impl Broker {
             return topic;
         }
         let partitions = (0..self.partition_count.get()).map(|index| {
-            let leader = match state.is_leaderless {
-                true => -1,
-                false => (index + i32::from(state.is_swapped)) % self.node_count as i32 + 1,
+            let leader = if state.is_leaderless {
+                -1
+            } else {
+                (index + i32::from(state.is_swapped)) % self.node_count as i32 + 1
             };
             MetadataResponsePartition::default()
                 .with_partition_index(index)

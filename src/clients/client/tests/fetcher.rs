@@ -95,9 +95,10 @@ fn batches_cut_anywhere_give_each_record_once() {
         let all = all.clone();
         with_broker(cut as u64, 1, move |reactor, broker| async move {
             let rest = together(&[batch(4, 3, Codec::None), batch(7, 3, Codec::Zstd)]);
-            let second = match cut == all.len() - 1 {
-                true => batch(7, 3, Codec::Zstd),
-                false => rest,
+            let second = if cut == all.len() - 1 {
+                batch(7, 3, Codec::Zstd)
+            } else {
+                rest
             };
             let responses = vec![
                 (KafkaErrorCode::NONE, all.slice(..cut)),

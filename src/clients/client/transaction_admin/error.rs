@@ -56,9 +56,10 @@ pub(super) fn check_retriable(
             Some(message),
         );
     }
-    match KafkaErrorCode::from_code(code).is_retriable() {
-        true => ClientError::check(code, subject, None),
-        false => Ok(()),
+    if KafkaErrorCode::from_code(code).is_retriable() {
+        ClientError::check(code, subject, None)
+    } else {
+        Ok(())
     }
 }
 

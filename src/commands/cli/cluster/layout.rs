@@ -231,8 +231,9 @@ impl Layout {
 /// Formats broker IDs as `1,2,3`, or `-` if there are none.
 pub(super) fn id_list(ids: &[NodeId]) -> String {
     let ids: Vec<String> = ids.iter().map(NodeId::to_string).collect();
-    match ids.is_empty() {
-        true => "-".to_owned(),
-        false => ids.join(","),
+    if ids.is_empty() {
+        "-".to_owned()
+    } else {
+        ids.join(",")
     }
 }

@@ -117,9 +117,10 @@ fn restart_command(properties: &Path) -> String {
 fn shown(path: &Path) -> String {
     let text = escape_control(&path.to_string_lossy());
     let is_plain = |c: char| c.is_alphanumeric() || "/._-+:@".contains(c);
-    match text.chars().all(is_plain) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
+    if text.chars().all(is_plain) {
+        text
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }
 

@@ -55,9 +55,10 @@ async fn act(session: &Session, args: &RebalanceArgs) -> Result<()> {
         scope: Scope::new(&args.topics, &layout)?,
         throttle: args.throttle,
     };
-    match args.cancel {
-        true => cancel(&mover, args, &layout).await,
-        false => rebalance(&mover, args, &layout).await,
+    if args.cancel {
+        cancel(&mover, args, &layout).await
+    } else {
+        rebalance(&mover, args, &layout).await
     }
 }
 

@@ -46,9 +46,10 @@ pub(super) fn run(args: &StatusArgs) -> Result<()> {
     session::run(&properties, ClientRole::Admin, move |session| async move {
         let status = Status::read(&session).await?;
         let mut out = Output::new();
-        match is_json {
-            true => write_json(&mut out, &status.json())?,
-            false => status.write(&mut out)?,
+        if is_json {
+            write_json(&mut out, &status.json())?
+        } else {
+            status.write(&mut out)?
         }
         out.flush()?;
         status.quorum.map(drop).map_err(|error| anyhow!(error))

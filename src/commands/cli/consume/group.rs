@@ -49,9 +49,10 @@ fn consumer_options(
     }
     if let Some(assignor) = &args.assignor {
         let protocol = properties.get("group.protocol").unwrap_or_default();
-        let key = match protocol.eq_ignore_ascii_case("consumer") {
-            true => "group.remote.assignor",
-            false => "partition.assignment.strategy",
+        let key = if protocol.eq_ignore_ascii_case("consumer") {
+            "group.remote.assignor"
+        } else {
+            "partition.assignment.strategy"
         };
         properties.set("--assignor", key, assignor);
     }
@@ -170,9 +171,10 @@ struct Reporter {
 impl Reporter {
     fn report(&self, change: &str, partitions: &[TopicPartition]) {
         let names: Vec<String> = partitions.iter().map(ToString::to_string).collect();
-        let names = match names.is_empty() {
-            true => "no partitions".to_owned(),
-            false => names.join(", "),
+        let names = if names.is_empty() {
+            "no partitions".to_owned()
+        } else {
+            names.join(", ")
         };
         let line = escape_control(&format!("group `{}`: {change} {names}", self.group_id));
         // Standard error may be closed, which must not stop the consumer.

@@ -77,9 +77,10 @@ impl RecordOutput {
 
 /// Fails if the reader of standard output has gone, which otherwise only the next write shows.
 pub(super) fn check_reader() -> Result<()> {
-    match events(0).intersects(PollFlags::POLLERR | PollFlags::POLLHUP) {
-        true => Err(ErrorKind::BrokenPipe.into()),
-        false => Ok(()),
+    if events(0).intersects(PollFlags::POLLERR | PollFlags::POLLHUP) {
+        Err(ErrorKind::BrokenPipe.into())
+    } else {
+        Ok(())
     }
 }
 

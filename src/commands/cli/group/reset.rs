@@ -156,13 +156,15 @@ pub(in crate::cli) async fn apply(
     }
     let is_share = check_group(admin, args).await?;
     let group = args.group;
-    let current = match is_share {
-        true => admin.share_group_offsets(group).await?,
-        false => admin.group_offsets(group).await?,
+    let current = if is_share {
+        admin.share_group_offsets(group).await?
+    } else {
+        admin.group_offsets(group).await?
     };
-    let selected: BTreeSet<TopicPartition> = match args.topics.is_empty() {
-        true => current.keys().cloned().collect(),
-        false => partitions::resolve(admin, args.topics).await?,
+    let selected: BTreeSet<TopicPartition> = if args.topics.is_empty() {
+        current.keys().cloned().collect()
+    } else {
+        partitions::resolve(admin, args.topics).await?
     };
     ensure!(
         !selected.is_empty(),
@@ -173,10 +175,12 @@ pub(in crate::cli) async fn apply(
     for partitions in selected.chunk_by(|a, b| a.topic == b.topic) {
         planned.extend(plan(admin, partitions, args.target.target(now), &current).await?);
     }
-    let results = match args.execute {
-        true if is_share => admin.alter_share_group_offsets(group, &planned).await?,
-        true => admin.alter_group_offsets(group, &planned).await?,
-        false => PartitionResults::new(),
+    let results = if !args.execute {
+        PartitionResults::new()
+    } else if is_share {
+        admin.alter_share_group_offsets(group, &planned).await?
+    } else {
+        admin.alter_group_offsets(group, &planned).await?
     };
     Ok(Outcome {
         current,

@@ -439,9 +439,12 @@ fn record_line(header: &BatchHeader, record: &Record<'_>, is_metadata: bool) -> 
             Err(error) => line.with("controlFault", error.to_string()),
         };
     }
-    let payload = record.value.map(|value| match is_metadata {
-        true => printable_metadata(value).map_or_else(|| bytes_value(value), Value::from),
-        false => bytes_value(value),
+    let payload = record.value.map(|value| {
+        if is_metadata {
+            printable_metadata(value).map_or_else(|| bytes_value(value), Value::from)
+        } else {
+            bytes_value(value)
+        }
     });
     line.with_option("key", record.key.map(bytes_value))
         .with_option("payload", payload)

@@ -272,9 +272,10 @@ fn quota_json(entity: &QuotaEntity, values: &BTreeMap<String, f64>) -> Value {
     }
     for (key, &value) in values {
         let is_integer = value as u64 as f64 == value;
-        object["quotas"][key] = match is_integer {
-            true => json!(value as u64),
-            false => json!(value),
+        object["quotas"][key] = if is_integer {
+            json!(value as u64)
+        } else {
+            json!(value)
         };
     }
     object

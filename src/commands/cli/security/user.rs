@@ -83,9 +83,10 @@ const ITERATIONS: std::ops::RangeInclusive<i64> =
 
 /// Rejects a principal in place of a name, because no client would authenticate under it.
 pub(super) fn user_name(text: &str) -> Result<String, &'static str> {
-    match text.is_empty() || text.starts_with("User:") {
-        true => Err("expected a user's name without `User:`, such as alice"),
-        false => Ok(text.to_owned()),
+    if text.is_empty() || text.starts_with("User:") {
+        Err("expected a user's name without `User:`, such as alice")
+    } else {
+        Ok(text.to_owned())
     }
 }
 

@@ -116,9 +116,10 @@ fn key_line(state: &State) -> Line<'static> {
     let mut line = Line::default();
     for (index, (name, _)) in VIEWS.iter().enumerate() {
         let label = Span::raw(format!("{} {name}", index + 1));
-        line.push_span(match index == state.view {
-            true => label.reversed(),
-            false => label,
+        line.push_span(if index == state.view {
+            label.reversed()
+        } else {
+            label
         });
         line.push_span("  ");
     }
@@ -205,10 +206,11 @@ fn column_widths(table: &Table, available: usize) -> Vec<usize> {
     let is_flexible = |column: usize| matches!(table.columns[column].1, Kind::Name | Kind::Bar);
     let (mut widths, mut free) = (Vec::new(), available + 1);
     for column in 0..table.columns.len() {
-        let width = match is_flexible(column) {
-            true => FLEXIBLE_WIDTH_MIN,
+        let width = if is_flexible(column) {
+            FLEXIBLE_WIDTH_MIN
+        } else {
             // Leaves space for the sort marker.
-            false => table.width(column).max(table.columns[column].0.len() + 1),
+            table.width(column).max(table.columns[column].0.len() + 1)
         };
         let Some(rest) = free.checked_sub(width + 1) else {
             break;

@@ -29,9 +29,10 @@ pub(super) async fn run(
 ) -> Result<()> {
     let producers = admin.describe_producers(&args.topic, args.partition);
     for producer in producers.await? {
-        match args.json {
-            true => writeln!(out, "{}", json(args, &producer))?,
-            false => writeln!(out, "{}", text(&producer))?,
+        if args.json {
+            writeln!(out, "{}", json(args, &producer))?
+        } else {
+            writeln!(out, "{}", text(&producer))?
         }
     }
     Ok(())

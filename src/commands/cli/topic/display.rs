@@ -109,9 +109,10 @@ pub(super) fn partition_rows(topic: &TopicView, details: &Details<'_>) -> Vec<Pa
 
 /// One topic of a list.
 pub(super) fn list_line(out: &mut impl Write, topic: &TopicView, is_json: bool) -> Result<()> {
-    match is_json {
-        false => writeln!(out, "{}", topic.name),
-        true => writeln!(out, "{}", head(topic)),
+    if is_json {
+        writeln!(out, "{}", head(topic))
+    } else {
+        writeln!(out, "{}", topic.name)
     }
 }
 

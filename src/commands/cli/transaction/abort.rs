@@ -43,9 +43,10 @@ pub(super) async fn run(admin: &Admin, args: &AbortArgs, out: &mut Output) -> Re
         }
         _ => bail!("specify a transactional ID, or --topic, --partition and --start-offset"),
     };
-    match args.json {
-        true => write_json(out, &object)?,
-        false => writeln!(out, "{}", escape_control(&sentence))?,
+    if args.json {
+        write_json(out, &object)?
+    } else {
+        writeln!(out, "{}", escape_control(&sentence))?
     }
     Ok(())
 }

@@ -168,9 +168,10 @@ impl Controller {
         if self.cluster.is_none() || features.contains_key(CLUSTER_FEATURE) {
             return Vec::new();
         }
-        let mut records = match features.is_empty() {
-            true => bootstrap_records(self.soft.first_release.unwrap_or(Release::CURRENT)),
-            false => Vec::new(),
+        let mut records = if features.is_empty() {
+            bootstrap_records(self.soft.first_release.unwrap_or(Release::CURRENT))
+        } else {
+            Vec::new()
         };
         records.push(MetadataRecord::Feature(FeatureRecord {
             name: CLUSTER_FEATURE.into(),

@@ -250,9 +250,10 @@ impl Controller {
 }
 
 fn needs_election(state: &PartitionImage, is_unclean: bool) -> bool {
-    match is_unclean {
-        true => state.leader == NO_LEADER,
-        false => state.replicas.first() != Some(&state.leader),
+    if is_unclean {
+        state.leader == NO_LEADER
+    } else {
+        state.replicas.first() != Some(&state.leader)
     }
 }
 

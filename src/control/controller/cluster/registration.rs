@@ -174,9 +174,10 @@ impl Controller {
             replica_count += 1;
             draft.change(of, |change, image| {
                 // No election waits for this broker, unless it has the only complete copy.
-                let fault = match change.candidates().any(|id| id != node_id) {
-                    true => ReplicaFault::Lost,
-                    false => ReplicaFault::MayLackTail,
+                let fault = if change.candidates().any(|id| id != node_id) {
+                    ReplicaFault::Lost
+                } else {
+                    ReplicaFault::MayLackTail
                 };
                 change.apply_fault(image, node_id, fault)
             });

@@ -46,9 +46,12 @@ impl PropertyArgs {
     ) -> Result<ClientProperties> {
         for path in &self.command_config {
             let name = path.display().to_string();
-            let contents = read(path).with_context(|| match self.is_file_from_variable {
-                true => format!("cannot read {FILE_VARIABLE}={name}"),
-                false => format!("cannot read --command-config {name}"),
+            let contents = read(path).with_context(|| {
+                if self.is_file_from_variable {
+                    format!("cannot read {FILE_VARIABLE}={name}")
+                } else {
+                    format!("cannot read --command-config {name}")
+                }
             });
             properties.add_file(&name, &contents?)?;
         }

@@ -194,9 +194,10 @@ impl LocalOptions {
             bail!("{directory} has no cluster, and {absent}; mount it, or change --dir");
         }
         let count = self.node_count.unwrap_or(NODE_COUNT_DEFAULT);
-        let ids = match self.node_ids.is_empty() {
-            true => (1..=NodeId::from(count)).collect(),
-            false => self.node_ids.clone(),
+        let ids = if self.node_ids.is_empty() {
+            (1..=NodeId::from(count)).collect()
+        } else {
+            self.node_ids.clone()
         };
         let nodes: Vec<_> = (ids.iter().copied().zip(self.ports(ids.len() as u16)?)).collect();
         let cluster_id = random_cluster_id()?;
@@ -264,13 +265,14 @@ impl LocalOptions {
 
     /// Returns each listener's name, and its port's offset from the node's client port.
     fn listeners(&self) -> &'static [(&'static str, u16)] {
-        match self.is_secure {
-            false => &[("PLAINTEXT", 0), ("CONTROLLER", CONTROLLER_PORT_OFFSET)],
-            true => &[
+        if self.is_secure {
+            &[
                 ("CLIENT", 0),
                 ("CONTROLLER", CONTROLLER_PORT_OFFSET),
                 ("INTERNAL", INTERNAL_PORT_OFFSET),
-            ],
+            ]
+        } else {
+            &[("PLAINTEXT", 0), ("CONTROLLER", CONTROLLER_PORT_OFFSET)]
         }
     }
 

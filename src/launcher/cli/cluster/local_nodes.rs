@@ -188,9 +188,10 @@ impl LocalNode {
         let parent = getpid();
         let end_with_parent = move || {
             nix::sys::prctl::set_pdeathsig(Signal::SIGTERM)?;
-            match getppid() == parent {
-                true => Ok(()),
-                false => Err(nix::errno::Errno::ESRCH.into()),
+            if getppid() == parent {
+                Ok(())
+            } else {
+                Err(nix::errno::Errno::ESRCH.into())
             }
         };
         // SAFETY: the closure makes two system calls, and neither allocates nor locks.

@@ -69,9 +69,10 @@ impl Axis {
     /// Maps a value to a pixel between `from` and `to`. Values outside the axis map to its ends.
     pub(super) fn pixel(&self, value: f64, from: i32, to: i32) -> i32 {
         let value = value.max(self.low).min(self.high);
-        let share = match self.is_logarithmic {
-            true => (value / self.low).ln() / (self.high / self.low).ln(),
-            false => (value - self.low) / (self.high - self.low),
+        let share = if self.is_logarithmic {
+            (value / self.low).ln() / (self.high / self.low).ln()
+        } else {
+            (value - self.low) / (self.high - self.low)
         };
         from + (share * f64::from(to - from)).round() as i32
     }

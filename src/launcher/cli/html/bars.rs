@@ -126,9 +126,10 @@ impl RatioBar {
 
     fn text(&self) -> String {
         let (ratio, low, high) = (self.ratio, self.low, self.high);
-        match low < high {
-            true => format!("{ratio:.2}x ({low:.2}–{high:.2})"),
-            false => format!("{ratio:.2}x"),
+        if low < high {
+            format!("{ratio:.2}x ({low:.2}–{high:.2})")
+        } else {
+            format!("{ratio:.2}x")
         }
     }
 }

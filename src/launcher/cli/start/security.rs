@@ -44,9 +44,10 @@ pub fn describe(config: &BrokerConfig, bound: &[(String, SocketAddr)]) -> Vec<St
             warnings.push(format!("NO TLS on {name}: its traffic is not encrypted"));
         }
     }
-    let authorizer = match has_authorizer {
-        true => "ACLs are enforced",
-        false => "no authorizer, so every client may do everything",
+    let authorizer = if has_authorizer {
+        "ACLs are enforced"
+    } else {
+        "no authorizer, so every client may do everything"
     };
     warnings.insert(0, format!("{}; {authorizer}", parts.join(", ")));
     warnings

@@ -43,9 +43,10 @@ pub fn escape_control(text: &str) -> String {
             c,
             '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}'
         );
-        match c.is_control() || is_invisible {
-            true => escaped.extend(c.escape_default()),
-            false => escaped.push(c),
+        if c.is_control() || is_invisible {
+            escaped.extend(c.escape_default())
+        } else {
+            escaped.push(c)
         }
     }
     escaped

@@ -47,9 +47,10 @@ pub fn write_json(out: &mut impl Write, value: &Value) -> Result<()> {
     for c in value.to_string().chars() {
         let mut buffer = [0; 4];
         let text = &*c.encode_utf8(&mut buffer);
-        match c.is_ascii_graphic() || escape_control(text) == text {
-            true => out.write_all(text.as_bytes())?,
-            false => write!(out, "\\u{:04x}", u32::from(c))?,
+        if c.is_ascii_graphic() || escape_control(text) == text {
+            out.write_all(text.as_bytes())?
+        } else {
+            write!(out, "\\u{:04x}", u32::from(c))?
         }
     }
     writeln!(out)

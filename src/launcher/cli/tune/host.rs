@@ -115,14 +115,15 @@ fn place_shards(tree: &Tree, config: &BrokerConfig, online: Vec<usize>) -> Resul
     if housekeeping.is_empty() {
         housekeeping.clone_from(&online);
     }
-    let host = match tree.is_this_host() {
-        true => HostCpus::of_this_process(config),
-        false => HostCpus {
+    let host = if tree.is_this_host() {
+        HostCpus::of_this_process(config)
+    } else {
+        HostCpus {
             allowed: housekeeping.clone(),
             available_count: housekeeping.len(),
             pinnable: online,
             node_count: config.host_share().node_count,
-        },
+        }
     };
     let layout = CpuLayout::of(config, &host).map_err(|message| anyhow!(message))?;
     let is_pinned = !layout.pinned_to.is_empty();

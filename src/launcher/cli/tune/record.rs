@@ -111,13 +111,13 @@ impl RecordLock {
 
     /// Stores the record durably, or removes its file if it is empty.
     pub(super) fn store(&self, record: &Record) -> Result<()> {
-        let stored = match record.settings.is_empty() {
-            true if !self.path.exists() => Ok(()),
-            true => fs::remove_file(&self.path).and_then(|()| sync_parent(&self.path)),
-            false => {
-                let text = serde_json::to_string_pretty(record)? + "\n";
-                replace_file(&self.path, text.as_bytes())
-            }
+        let stored = if !record.settings.is_empty() {
+            let text = serde_json::to_string_pretty(record)? + "\n";
+            replace_file(&self.path, text.as_bytes())
+        } else if !self.path.exists() {
+            Ok(())
+        } else {
+            fs::remove_file(&self.path).and_then(|()| sync_parent(&self.path))
         };
         stored.with_context(|| format!("cannot write {RECORD}"))
     }

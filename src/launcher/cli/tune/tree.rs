@@ -106,9 +106,10 @@ impl Tree {
         let selected = text.split_once('[').and_then(|it| it.1.split_once(']'));
         let words = selected.map_or(&*text, |it| it.0).split_whitespace();
         let value = words.collect::<Vec<_>>().join(" ");
-        match value.is_empty() || value.contains(char::is_control) {
-            true => Err(unexpected(path.as_ref())),
-            false => Ok(value),
+        if value.is_empty() || value.contains(char::is_control) {
+            Err(unexpected(path.as_ref()))
+        } else {
+            Ok(value)
         }
     }
 

@@ -153,9 +153,10 @@ impl Context<'_> {
                 message,
             ));
         }
-        match self.shared.admits_members(self.now, growth) {
-            true => Ok(()),
-            false => Err(memory_exhausted()),
+        if self.shared.admits_members(self.now, growth) {
+            Ok(())
+        } else {
+            Err(memory_exhausted())
         }
     }
 

@@ -143,9 +143,10 @@ impl Membership {
             Membership::Share(_) => return Err(KafkaErrorCode::GROUP_ID_NOT_FOUND.into()),
             Membership::Streams(group) => return Ok(group.check_commit(request)?),
         };
-        match generation == current {
-            true => Ok(()),
-            false => Err(KafkaErrorCode::ILLEGAL_GENERATION.into()),
+        if generation == current {
+            Ok(())
+        } else {
+            Err(KafkaErrorCode::ILLEGAL_GENERATION.into())
         }
     }
 

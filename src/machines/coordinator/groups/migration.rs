@@ -221,9 +221,10 @@ fn to_consumer_member(
     member: &ClassicMember,
 ) -> Result<(ConsumerMember, Partitions), &'static str> {
     const MALFORMED: &str = "the embedded consumer protocol is malformed";
-    let assignment = match member.assignment.is_empty() {
-        true => Assignment::default(),
-        false => Assignment::decode(&member.assignment).map_err(|_| MALFORMED)?,
+    let assignment = if member.assignment.is_empty() {
+        Assignment::default()
+    } else {
+        Assignment::decode(&member.assignment).map_err(|_| MALFORMED)?
     };
     if assignment.user_data.is_some_and(|data| !data.is_empty()) {
         return Err("an unsupported custom assignor is in use");

@@ -169,11 +169,12 @@ pub(super) fn fetch(
     request: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> Vec<OffsetFetchResponseTopics> {
-    let result = |topic: &str, index, committed: Option<&Committed>| match require_stable
-        && offsets.pending.contains(topic, index)
-    {
-        true => fetched(index, None).with_error_code(KafkaErrorCode::UNSTABLE_OFFSET_COMMIT.code()),
-        false => fetched(index, committed),
+    let result = |topic: &str, index, committed: Option<&Committed>| {
+        if require_stable && offsets.pending.contains(topic, index) {
+            fetched(index, None).with_error_code(KafkaErrorCode::UNSTABLE_OFFSET_COMMIT.code())
+        } else {
+            fetched(index, committed)
+        }
     };
     let Some(topics) = request.topics else {
         let all = offsets.topics().map(|(topic, partitions)| {

@@ -70,9 +70,10 @@ impl PendingOffsets {
 
     /// Returns the most bytes that a pending offset with this metadata would add.
     pub(super) fn growth(&self, topic: &str, metadata: &str) -> usize {
-        match self.topics.contains_key(topic.as_bytes()) {
-            true => pending_size(metadata),
-            false => pending_size(metadata) + topic_size(topic),
+        if self.topics.contains_key(topic.as_bytes()) {
+            pending_size(metadata)
+        } else {
+            pending_size(metadata) + topic_size(topic)
         }
     }
 

@@ -356,9 +356,10 @@ impl StateMachine for ShareCoordinator {
         if now.monotonic < self.next_prune {
             return;
         }
-        let pause = match self.renew_cold_snapshots(now, output) {
-            true => self.settings.prune_interval,
-            false => self.settings.prune_interval.min(ROUND_PAUSE),
+        let pause = if self.renew_cold_snapshots(now, output) {
+            self.settings.prune_interval
+        } else {
+            self.settings.prune_interval.min(ROUND_PAUSE)
         };
         self.next_prune = now.monotonic + pause;
         output.after_commit(ShareStateResponse::Prune(self.first_needed_offset()));

@@ -330,9 +330,10 @@ impl TransactionCoordinator {
                 bumps_epoch,
             } => {
                 let transaction = &mut self.entry(id)?.transaction;
-                let has_changed = match bumps_epoch {
-                    true => transaction.end_with_bump(now.wall, producer, is_commit, spare_id)?,
-                    false => transaction.end_in_epoch(now.wall, producer, is_commit)?,
+                let has_changed = if bumps_epoch {
+                    transaction.end_with_bump(now.wall, producer, is_commit, spare_id)?
+                } else {
+                    transaction.end_in_epoch(now.wall, producer, is_commit)?
                 };
                 let successor = transaction.successor();
                 if has_changed {

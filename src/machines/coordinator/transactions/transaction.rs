@@ -158,12 +158,13 @@ impl Transaction {
             State::Empty | State::Complete { .. } => {}
         }
         let epoch = self.producer.epoch.saturating_add(is_newest.into());
-        self.producer = match epoch > EPOCH_MAX {
-            true => first_epoch(spare_id)?,
-            false => Producer {
+        self.producer = if epoch > EPOCH_MAX {
+            first_epoch(spare_id)?
+        } else {
+            Producer {
                 epoch,
                 ..self.producer
-            },
+            }
         };
         (self.previous, self.was_fenced) = (current, false);
         (self.state, self.timeout_ms) = (State::Empty, timeout_ms);
@@ -241,9 +242,10 @@ impl Transaction {
     ) -> Result<bool, Rejection> {
         if self.state != (State::Complete { is_commit }) {
             // Applications recover from being fenced, but not from an invalid state (KAFKA-20785).
-            return Err(match self.was_fenced {
-                true => KafkaErrorCode::INVALID_PRODUCER_EPOCH.into(),
-                false => KafkaErrorCode::INVALID_TXN_STATE.into(),
+            return Err(if self.was_fenced {
+                KafkaErrorCode::INVALID_PRODUCER_EPOCH.into()
+            } else {
+                KafkaErrorCode::INVALID_TXN_STATE.into()
             });
         }
         let is_exhausted = self.producer.epoch > EPOCH_MAX;

@@ -280,9 +280,10 @@ impl MetadataImage {
         })?;
         let mut of_topic = self.extras.remove(&of.topic_id).unwrap_or_default();
         let extras = Arc::make_mut(&mut of_topic);
-        match *extra == NO_EXTRA {
-            true => extras.remove(&of.partition),
-            false => extras.insert(of.partition, extra.clone()),
+        if *extra == NO_EXTRA {
+            extras.remove(&of.partition)
+        } else {
+            extras.insert(of.partition, extra.clone())
         };
         if !extras.is_empty() {
             self.extras.insert(of.topic_id, of_topic);

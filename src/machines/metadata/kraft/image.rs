@@ -121,9 +121,10 @@ impl KraftImage {
         let records = decompressor.records(batch, RECORDS_SIZE_MAX);
         let records = records.map_err(KraftError::Batch)?;
         // If a snapshot ends inside a batch, the records that it covers are not replayed again.
-        let first = match batch.base_offset < self.next_offset {
-            true => self.next_offset,
-            false => batch.base_offset,
+        let first = if batch.base_offset < self.next_offset {
+            self.next_offset
+        } else {
+            batch.base_offset
         };
         for record in RecordIter::new(batch.header(), &records) {
             let record = record.map_err(KraftError::Batch)?;

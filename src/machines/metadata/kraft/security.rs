@@ -61,9 +61,10 @@ impl KraftSecurity {
             SecurityChange::Credential(key, value) => set(&mut self.credentials, key, value),
             SecurityChange::Quota(id, value) => set(&mut self.quotas, id, value),
             SecurityChange::Token { id, is_removed } => {
-                match is_removed {
-                    true => self.tokens.remove(&id),
-                    false => self.tokens.insert(id),
+                if is_removed {
+                    self.tokens.remove(&id)
+                } else {
+                    self.tokens.insert(id)
                 };
             }
         }

@@ -331,9 +331,10 @@ impl Model {
             Op::Progress(written, flushed) => self.progress(written, flushed),
             Op::Pass(by, is_disk_hanging) => self.pass(by, is_disk_hanging),
             Op::Class(power_safe) => {
-                self.class = match power_safe {
-                    true => AckClass::PowerSafe,
-                    false => AckClass::KillSafe,
+                self.class = if power_safe {
+                    AckClass::PowerSafe
+                } else {
+                    AckClass::KillSafe
                 };
                 self.advance();
                 self.step(Event::PolicyChanged(policy(self.class)), Responses::new());

@@ -213,11 +213,16 @@ fn no_order_of_events_leaves_a_transaction_hanging() {
             match random.u8(..7) {
                 0 | 1 => it.write(random.i16(0.max(epoch - 1)..=epoch), 'w'),
                 2 if response.is_none() && it.asked.is_some() => {
-                    response = Some(match it.asked == Some(epoch) {
-                        false => Err(KafkaErrorCode::INVALID_PRODUCER_EPOCH),
-                        true if unsent.is_some() => Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS),
-                        true if bumps || random.bool() => Ok(()),
-                        true => Err(KafkaErrorCode::TRANSACTION_ABORTABLE),
+                    response = Some(if it.asked == Some(epoch) {
+                        if unsent.is_some() {
+                            Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS)
+                        } else if bumps || random.bool() {
+                            Ok(())
+                        } else {
+                            Err(KafkaErrorCode::TRANSACTION_ABORTABLE)
+                        }
+                    } else {
+                        Err(KafkaErrorCode::INVALID_PRODUCER_EPOCH)
                     });
                     is_added |= response == Some(Ok(()));
                 }

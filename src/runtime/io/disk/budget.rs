@@ -25,9 +25,10 @@ impl Disk {
         }
         let asked = self.reactor.now();
         self.metrics.adjust_gauge(Gauge::BackgroundWaiting, 1);
-        let permit = match is_own {
-            true => Some(self.background.acquire(size).await),
-            false => None,
+        let permit = if is_own {
+            Some(self.background.acquire(size).await)
+        } else {
+            None
         };
         let shared = match self.shared_background.get() {
             Some(shared) => Some(shared.acquire(size.min(self.background.capacity())).await),

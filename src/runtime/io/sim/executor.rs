@@ -72,9 +72,10 @@ impl Ready {
         let joins_round = !queues.is_yielding && queues.rounds.coin();
         let slot = &mut queues.queues[queue as usize];
         let was_empty = slot.is_empty();
-        match joins_round {
-            true => slot.current.push(key),
-            false => slot.next.push(key),
+        if joins_round {
+            slot.current.push(key)
+        } else {
+            slot.next.push(key)
         }
         if was_empty {
             queues.busy.push(queue);

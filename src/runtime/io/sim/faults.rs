@@ -59,9 +59,12 @@ impl FaultPlan {
     /// Draws a different mix for each seed. Each fault is off in half of the seeds, so that no
     /// fault hides the bugs that another would reveal.
     pub fn swarm(random: &mut Random) -> FaultPlan {
-        let mut draw = |most: f64| match random.coin() {
-            true => random.fraction() * most,
-            false => 0.0,
+        let mut draw = |most: f64| {
+            if random.coin() {
+                random.fraction() * most
+            } else {
+                0.0
+            }
         };
         FaultPlan {
             read_error: draw(0.01),

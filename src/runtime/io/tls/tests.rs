@@ -32,13 +32,12 @@ fn configs(version: &'static SupportedProtocolVersion, requires_certificate: boo
     let provider = Arc::new(default_provider());
     let server = ServerConfig::builder_with_provider(provider.clone());
     let server = server.with_protocol_versions(&[version]).unwrap();
-    let server = match requires_certificate {
-        true => {
-            let roots = Arc::new(roots.clone());
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
-            server.with_client_cert_verifier(verifier.build().unwrap())
-        }
-        false => server.with_no_client_auth(),
+    let server = if requires_certificate {
+        let roots = Arc::new(roots.clone());
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
+        server.with_client_cert_verifier(verifier.build().unwrap())
+    } else {
+        server.with_no_client_auth()
     };
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
     let server = server.with_single_cert(vec![own.cert.der().clone()], key);

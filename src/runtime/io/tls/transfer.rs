@@ -280,9 +280,10 @@ impl Unsent<'_> {
                 gathered.extend_from_slice(part);
             }
         }
-        match gathered.is_empty() {
-            true => Ok(()),
-            false => session.advance(Action::Encrypt(&gathered)),
+        if gathered.is_empty() {
+            Ok(())
+        } else {
+            session.advance(Action::Encrypt(&gathered))
         }
     }
 }

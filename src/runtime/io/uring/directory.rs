@@ -168,12 +168,13 @@ impl Handle {
                 Err(TryLockError::Error(error)) => Err(error),
                 Err(TryLockError::WouldBlock) => Ok(false),
             };
-            match is_taken? {
-                true => Ok(lock),
-                false => Err(Error::new(
+            if is_taken? {
+                Ok(lock)
+            } else {
+                Err(Error::new(
                     ErrorKind::WouldBlock,
                     format!("{} is locked by another process", path.display()),
-                )),
+                ))
             }
         })
         .await

@@ -70,13 +70,14 @@ fn space_of(path: &Path) -> Result<DiskSpace> {
     let fragment_size = space.fragment_size();
     let is_unlimited_memory = space.blocks() == 0
         && file_system_of(statfs::statfs(path)?.filesystem_type()) == FileSystem::Tmpfs;
-    let (free_bytes, total_bytes) = match is_unlimited_memory {
+    let (free_bytes, total_bytes) = if is_unlimited_memory {
         // ramfs, and tmpfs with `size=0`, report no blocks at all.
-        true => (memory_size("MemAvailable:")?, memory_size("MemTotal:")?),
-        false => (
+        (memory_size("MemAvailable:")?, memory_size("MemTotal:")?)
+    } else {
+        (
             space.blocks_available() * fragment_size,
             space.blocks() * fragment_size,
-        ),
+        )
     };
     Ok(DiskSpace {
         directory: (metadata.dev(), metadata.ino()),
@@ -188,9 +189,10 @@ pub(super) fn lowest_disks(disk: PathBuf) -> BTreeSet<PathBuf> {
     let slaves = slaves.flatten().map(|slave| slave.path());
     let below = slaves.filter_map(|slave| disk_of(&fs::canonicalize(slave).ok()?));
     let lowest: BTreeSet<PathBuf> = below.flat_map(lowest_disks).collect();
-    match lowest.is_empty() {
-        true => [disk].into(),
-        false => lowest,
+    if lowest.is_empty() {
+        [disk].into()
+    } else {
+        lowest
     }
 }
 

@@ -212,12 +212,13 @@ impl DynamicBrokerConfig {
         };
         let for_clients = self.started.listeners.iter().map(|one| &one.name);
         let mut names = for_clients.chain(self.settings.list("controller.listener.names"));
-        match names.any(|name| name.to_ascii_lowercase() == listener) {
-            true => Ok(()),
-            false => Err(InvalidBrokerConfig::UnknownName {
+        if names.any(|name| name.to_ascii_lowercase() == listener) {
+            Ok(())
+        } else {
+            Err(InvalidBrokerConfig::UnknownName {
                 name: name.to_owned(),
                 advice: "use the name of one of the broker's listeners, in lowercase".to_owned(),
-            }),
+            })
         }
     }
 

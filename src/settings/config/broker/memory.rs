@@ -226,9 +226,10 @@ impl BrokerConfig {
 /// Returns `field` if the user chose it; else the result of `derive`, given the key's default.
 fn budget(config: &BrokerConfig, key: &str, field: usize, derive: impl Fn(u64) -> u64) -> u64 {
     let default = config.settings.number(key) as u64;
-    match config.settings.is_set(key) || field as u64 != default {
-        true => field as u64,
-        false => derive(default),
+    if config.settings.is_set(key) || field as u64 != default {
+        field as u64
+    } else {
+        derive(default)
     }
 }
 

@@ -257,9 +257,10 @@ impl Rules<'_> {
         let Some(listener) = self.own.advertised.iter().find(|it| it.name == *name) else {
             let reason = "the broker advertises no client listener with this name";
             let advice = "use a name from `advertised.listeners` other than the controller's";
-            let key = match self.settings.is_set(INTER_BROKER_NAME) {
-                true => INTER_BROKER_NAME,
-                false => INTER_BROKER_PROTOCOL,
+            let key = if self.settings.is_set(INTER_BROKER_NAME) {
+                INTER_BROKER_NAME
+            } else {
+                INTER_BROKER_PROTOCOL
             };
             return self.fail(key, reason, advice);
         };

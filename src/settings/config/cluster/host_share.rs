@@ -16,9 +16,10 @@ pub struct HostShare {
 impl HostShare {
     pub(in crate::config) fn of(cluster: &ClusterConfig) -> HostShare {
         let voters = cluster.voters.iter().map(|it| (it.host.clone(), it.port));
-        let mut listed = match cluster.voters.is_empty() {
-            true => cluster.bootstrap_servers.clone(),
-            false => voters.collect(),
+        let mut listed = if cluster.voters.is_empty() {
+            cluster.bootstrap_servers.clone()
+        } else {
+            voters.collect()
         };
         // A broker beside a dedicated controller on a real host keeps all of its resources.
         let own = cluster.controller_address.as_ref();

@@ -34,9 +34,10 @@ pub(in crate::config) fn normalize(settings: &mut Settings) {
         }
     }
     if let Some(setting) = settings.get(KEY).cloned() {
-        let value = match names.is_empty() {
-            true => default_of(setting.key),
-            false => Some(Value::List(names)),
+        let value = if names.is_empty() {
+            default_of(setting.key)
+        } else {
+            Some(Value::List(names))
         };
         settings.put(Setting { value, ..setting });
     }

@@ -198,9 +198,10 @@ pub fn normalize(name: &str, text: &str) -> Result<String, String> {
         ));
     }
     let Some(key) = key(name) else {
-        return Err(match streams::UNSUPPORTED.contains(&name) {
-            true => format!("Unsupported group config name: {name}; it is internal to Kafka"),
-            false => format!("Unknown group config name: {name}"),
+        return Err(if streams::UNSUPPORTED.contains(&name) {
+            format!("Unsupported group config name: {name}; it is internal to Kafka")
+        } else {
+            format!("Unknown group config name: {name}")
         });
     };
     let invalid = |reason: &str| format!("Invalid value {text} for configuration {name}: {reason}");

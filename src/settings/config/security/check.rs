@@ -67,12 +67,11 @@ fn check_duplicates(settings: &Settings) -> Checked {
     let is_replaced = |(name, protocol): (&str, &str)| {
         SecurityProtocol::parse(protocol) != protocol_of(settings, name.trim())
     };
-    match entries.any(is_replaced) {
-        true => {
-            let reason = "a later entry gives a listener a second protocol".to_owned();
-            Err(settings.mistake(PROTOCOL_MAP, reason, "list each listener once"))
-        }
-        false => Ok(()),
+    if entries.any(is_replaced) {
+        let reason = "a later entry gives a listener a second protocol".to_owned();
+        Err(settings.mistake(PROTOCOL_MAP, reason, "list each listener once"))
+    } else {
+        Ok(())
     }
 }
 
@@ -153,9 +152,10 @@ fn unknown_listeners<'a>(
         .filter(move |name| !is_known(&name.listener) && name.key.name != connection_rate::NAME)
         .map(move |name| {
             let listener = printable(&name.listener);
-            let advice = match is_known(&name.listener.replace('.', "_")) {
-                true => "in an environment variable, write `_` in a listener name as `__`",
-                false => "correct the listener and mechanism in the key, or remove the key",
+            let advice = if is_known(&name.listener.replace('.', "_")) {
+                "in an environment variable, write `_` in a listener name as `__`"
+            } else {
+                "correct the listener and mechanism in the key, or remove the key"
             };
             let reason = format!("there is no listener called `{listener}`");
             settings.mistake(&name.full_name(), reason, advice)
@@ -228,10 +228,11 @@ fn without_effect(settings: &Settings, used: &Used) -> Vec<String> {
             }
             continue;
         };
-        let reason = match used.has_listener(&name.listener) {
-            true => reason(name.key.name, protocol.has_tls(), protocol.has_sasl())
-                .map(|missing| format!("the listener does not use {missing}")),
-            false => Some("this node has no such listener".to_owned()),
+        let reason = if used.has_listener(&name.listener) {
+            reason(name.key.name, protocol.has_tls(), protocol.has_sasl())
+                .map(|missing| format!("the listener does not use {missing}"))
+        } else {
+            Some("this node has no such listener".to_owned())
         };
         if let Some(reason) = reason {
             warn(&setting.source, &name.full_name(), &reason);

@@ -79,9 +79,10 @@ pub(in crate::config) fn load(inputs: Inputs<'_>) -> Result<Settings, ConfigErro
         let text = zookeeper::warning(&entry.place, &loader.settings);
         loader.settings.warn(text);
     }
-    match loader.errors.is_empty() {
-        true => Ok(loader.settings),
-        false => Err(ConfigErrors(loader.errors)),
+    if loader.errors.is_empty() {
+        Ok(loader.settings)
+    } else {
+        Err(ConfigErrors(loader.errors))
     }
 }
 
@@ -354,9 +355,10 @@ impl Loader {
         providers: &Providers<'_>,
     ) -> Applied {
         let key = name.key;
-        let shown = match key.is_sensitive() {
-            true => HIDDEN,
-            false => &entry.text,
+        let shown = if key.is_sensitive() {
+            HIDDEN
+        } else {
+            &entry.text
         };
         let resolved = self.resolved(entry, shown, providers)?;
         let text = resolved.as_deref().unwrap_or(&entry.text).trim();

@@ -108,9 +108,10 @@ pub(in crate::config) fn classify(name: &str, value: &str, has_log_dirs: bool) -
             risk: risk(default, value),
         };
     }
-    let written = match STRAY_WORDS.contains(&name) {
-        true => value.split(['=', ':']).next().unwrap_or(name),
-        false => name,
+    let written = if STRAY_WORDS.contains(&name) {
+        value.split(['=', ':']).next().unwrap_or(name)
+    } else {
+        name
     };
     intended(written).map_or_else(Unknown::default, |intended| Unknown {
         advice: Some(format!("did you mean `{intended}`?")),

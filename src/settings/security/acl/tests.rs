@@ -36,9 +36,10 @@ fn random_name(random: &mut Rng, length_min: usize) -> String {
 }
 
 fn random_operation(random: &mut Rng) -> AclOperation {
-    match random.bool() {
-        true => pick(random, &[Read, Describe]),
-        false => pick(random, &AclOperation::VALUES[1..]),
+    if random.bool() {
+        pick(random, &[Read, Describe])
+    } else {
+        pick(random, &AclOperation::VALUES[1..])
     }
 }
 

@@ -93,9 +93,10 @@ impl KeySet {
         let signature = URL_SAFE_NO_PAD.decode(token.signature);
         let signature = signature.map_err(|_| TokenError::InvalidSignature)?;
         let signed = token.signed.as_bytes();
-        match candidates.any(|key| key.public.verifies(token.algorithm, signed, &signature)) {
-            true => Ok(()),
-            false => Err(TokenError::InvalidSignature),
+        if candidates.any(|key| key.public.verifies(token.algorithm, signed, &signature)) {
+            Ok(())
+        } else {
+            Err(TokenError::InvalidSignature)
         }
     }
 }
@@ -184,9 +185,10 @@ impl Jwks {
         }
         let is_empty = keys.usable.is_empty();
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
-        match is_empty {
-            true => Err(error(KeySetError::NoKeys)),
-            false => Ok(()),
+        if is_empty {
+            Err(error(KeySetError::NoKeys))
+        } else {
+            Ok(())
         }
     }
 }

@@ -75,9 +75,10 @@ impl TokenSource {
         let id = required(CLIENT_ID_KEY, "clientId")?;
         let secret = required(CLIENT_SECRET_KEY, "clientSecret")?;
         let is_encoded = settings.get("sasl.oauthbearer.header.urlencode");
-        let credentials = match is_encoded.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
-            true => format!("{}:{}", form_encode(id), form_encode(secret)),
-            false => format!("{id}:{secret}"),
+        let credentials = if is_encoded.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            format!("{}:{}", form_encode(id), form_encode(secret))
+        } else {
+            format!("{id}:{secret}")
         };
         let mut form = "grant_type=client_credentials".to_owned();
         if let Some(scope) = get("sasl.oauthbearer.scope", "scope") {
@@ -113,13 +114,14 @@ impl TokenSource {
     fn read_file(&self) -> Result<String, LoginError> {
         let contents = self.location.read().map_err(|it| self.error(it, false))?;
         let token = str::from_utf8(&contents).unwrap_or_default().trim();
-        match is_usable(token) {
-            true => Ok(token.to_owned()),
+        if is_usable(token) {
+            Ok(token.to_owned())
+        } else {
             // An empty file may be in the middle of being rewritten.
-            false => Err(self.error(
+            Err(self.error(
                 "the file must contain one access token and nothing else",
                 contents.is_empty(),
-            )),
+            ))
         }
     }
 

@@ -49,9 +49,12 @@ impl<'a> Chain<'a> {
             .collect();
         // The only name in a version 1 certificate is its common name, which webpki does not
         // compare with name constraints.
-        let check = |path: &VerifiedPath<'_>| match is_version_1 && has_name_constraints(path) {
-            true => Err(webpki::Error::NameConstraintViolation),
-            false => Ok(()),
+        let check = |path: &VerifiedPath<'_>| {
+            if is_version_1 && has_name_constraints(path) {
+                Err(webpki::Error::NameConstraintViolation)
+            } else {
+                Ok(())
+            }
         };
         let peer = EndEntityCert::try_from(&peer).map_err(rejection)?;
         let (crls, issuers) = (None, &intermediates);

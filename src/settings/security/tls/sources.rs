@@ -119,9 +119,10 @@ fn identity_keys(properties: &SecurityProperties) -> Result<Option<IdentityKeys>
     let mut chosen: Option<IdentityKeys> = None;
     for (key, chain) in IDENTITY_KEYS {
         if let Some(chain) = chain.filter(|chain| is_set(chain) != is_set(key)) {
-            let (set, missing) = match is_set(key) {
-                true => (key, chain),
-                false => (chain, key),
+            let (set, missing) = if is_set(key) {
+                (key, chain)
+            } else {
+                (chain, key)
             };
             return Err(SecurityError::new(format!(
                 "`{}` is set without `{missing}`; set both or neither",

@@ -43,9 +43,10 @@ fn sample_text(name: &str) -> String {
 /// Resolves relative locations in the directory of the samples.
 fn properties(pairs: Pairs<'_>) -> SecurityProperties {
     SecurityProperties::from_pairs(pairs.iter().map(|(key, value)| {
-        let value = match key.ends_with(".location") {
-            true => sample_path(value),
-            false => (*value).to_owned(),
+        let value = if key.ends_with(".location") {
+            sample_path(value)
+        } else {
+            (*value).to_owned()
         };
         ((*key).to_owned(), value)
     }))

@@ -209,9 +209,12 @@ impl ClientVerifier {
     pub(super) fn new(trust: Trust, is_required: bool) -> ClientVerifier {
         let configured = trust.configured.iter().filter_map(|it| parse(it).ok());
         let mut issuers: BTreeSet<Vec<u8>> = configured
-            .map(|certificate| match may_sign(&certificate) {
-                true => certificate.subject().as_raw().to_vec(),
-                false => certificate.issuer().as_raw().to_vec(),
+            .map(|certificate| {
+                if may_sign(&certificate) {
+                    certificate.subject().as_raw().to_vec()
+                } else {
+                    certificate.issuer().as_raw().to_vec()
+                }
             })
             .collect();
         if issuers.iter().map(|name| name.len() + 2).sum::<usize>() > ISSUERS_SIZE_MAX {

@@ -441,15 +441,15 @@ impl PartitionChecker {
 
     /// Returns the same producer's nearest known record that was sent before or after this one.
     fn neighbour(&self, record: Record, before: bool) -> Option<(Record, Offset)> {
-        let found = match before {
-            true => self.offsets.range(..record).next_back(),
-            false => self
-                .offsets
+        let found = if before {
+            self.offsets.range(..record).next_back()
+        } else {
+            self.offsets
                 .range((
                     std::ops::Bound::Excluded(record),
                     std::ops::Bound::Unbounded,
                 ))
-                .next(),
+                .next()
         };
         found
             .filter(|(other, _)| other.producer == record.producer)

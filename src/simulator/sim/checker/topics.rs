@@ -175,9 +175,10 @@ impl Topics {
         known.current = Some(*topic_id);
         known.generation += 1;
         known.may_appear = false;
-        let stray_deletion = match known.has_retention {
-            true => Offset::MAX,
-            false => known.stray_deletion,
+        let stray_deletion = if known.has_retention {
+            Offset::MAX
+        } else {
+            known.stray_deletion
         };
         let is_power_safe = is_power_safe && !known.stray_class_change;
         let partitions = (0..may_have).map(|_| {
@@ -379,9 +380,10 @@ impl Topics {
     /// Returns the failures that a fact of this kind survives.
     pub(in crate::sim) fn survives(&self, topic_id: TopicId, seen: Seen) -> Survives {
         let is_power_safe = self.by_id.get(&topic_id).is_some_and(|t| t.is_power_safe);
-        match is_power_safe && seen != Seen::AcknowledgedByLeader {
-            true => Survives::PowerCut,
-            false => Survives::Kill,
+        if is_power_safe && seen != Seen::AcknowledgedByLeader {
+            Survives::PowerCut
+        } else {
+            Survives::Kill
         }
     }
 

@@ -66,9 +66,10 @@ pub(super) async fn list(cast: &Cast, admin: &Admin) -> Result<(), ClientError> 
 fn appeared(cast: &Cast, listing: &TopicListing) {
     let ledger = &cast.ledger;
     let is_auto = ledger.scenario.auto_topics.contains(&listing.name);
-    ledger.reached(match is_auto {
-        true => State::TopicAutoCreated,
-        false => State::TopicCreated,
+    ledger.reached(if is_auto {
+        State::TopicAutoCreated
+    } else {
+        State::TopicCreated
     });
     created(cast, listing);
 }

@@ -40,9 +40,10 @@ pub(super) async fn run(cast: Cast) {
         if wire.write(frame).await.is_err() {
             continue;
         }
-        ledger.reached(match is_half {
-            true => State::HalfFrame,
-            false => State::CutMidRequest,
+        ledger.reached(if is_half {
+            State::HalfFrame
+        } else {
+            State::CutMidRequest
         });
         if is_half && ledger.one_in(2) {
             cast.pause(HANG_MS_MAX).await;

@@ -45,9 +45,10 @@ pub(super) async fn run(cast: Cast) {
     let ledger = &cast.ledger;
     let scenario = &ledger.scenario;
     let is_auto = !scenario.auto_topics.is_empty() && ledger.one_in(3);
-    let names: Vec<String> = match is_auto {
-        true => scenario.auto_topics.clone(),
-        false => scenario.topics.iter().map(|t| t.name.clone()).collect(),
+    let names: Vec<String> = if is_auto {
+        scenario.auto_topics.clone()
+    } else {
+        scenario.topics.iter().map(|t| t.name.clone()).collect()
     };
     if is_auto {
         let mut topics = ledger.topics.borrow_mut();
@@ -60,9 +61,10 @@ pub(super) async fn run(cast: Cast) {
     if let Some(load) = scenario.regular {
         (options.batch_size, options.compression.codec) = (load.batch_size, Codec::None);
     }
-    let guarantee = match options.is_idempotent {
-        true => Guarantee::OnceInOrder,
-        false => Guarantee::Any,
+    let guarantee = if options.is_idempotent {
+        Guarantee::OnceInOrder
+    } else {
+        Guarantee::Any
     };
     let mut sending = Sending {
         number: ledger.add_producer(guarantee),

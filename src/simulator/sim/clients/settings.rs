@@ -160,9 +160,10 @@ fn draw_for_topic(ledger: &Ledger) -> (&'static str, ConfigEdit, Touches) {
 }
 
 fn set_or_delete(ledger: &Ledger, value: String) -> ConfigEdit {
-    match ledger.one_in(3) {
-        true => ConfigEdit::Delete,
-        false => ConfigEdit::Set(value),
+    if ledger.one_in(3) {
+        ConfigEdit::Delete
+    } else {
+        ConfigEdit::Set(value)
     }
 }
 

@@ -122,9 +122,10 @@ impl Cluster {
             Event::ConnectionReset => {
                 let process = self.nodes[&id].process.as_ref()?.id;
                 self.log(format_args!("resetting node {id}'s connections"));
-                match self.shared.one_in(3) {
-                    true => self.sim.forget_a_connection(process),
-                    false => self.sim.reset_connections(process),
+                if self.shared.one_in(3) {
+                    self.sim.forget_a_connection(process)
+                } else {
+                    self.sim.reset_connections(process)
                 }
             }
             Event::SlowDisk => self.slow_disk(id, 4 << self.shared.below(7), self.up_to(&[4_000])),

@@ -451,9 +451,10 @@ impl Plan {
     fn draw_settings(&self, random: &mut Random) -> Vec<String> {
         let offsets = self.offsets_topic();
         let session_ms = self.session_timeout.as_millis() as u64;
-        let verify_ms = match self.faults.contains(&Event::ReplicaCorrupted) {
-            true => 1_000,
-            false => 600_000,
+        let verify_ms = if self.faults.contains(&Event::ReplicaCorrupted) {
+            1_000
+        } else {
+            600_000
         };
         let mut draw = |low, high| random.between(low, high);
         let numbers = [

@@ -107,9 +107,10 @@ impl Cluster {
             .into_iter()
             .map(|id| Some((id, self.directory_id(id, LOG_DIRECTORY)?)));
         let expected: Option<Vec<_>> = expected.collect();
-        match voters.is_some() && voters == expected {
-            true => Ok(()),
-            false => Err(format!("the voters are {voters:?}, not {expected:?}")),
+        if voters.is_some() && voters == expected {
+            Ok(())
+        } else {
+            Err(format!("the voters are {voters:?}, not {expected:?}"))
         }
     }
 

@@ -52,9 +52,10 @@ impl ClusterOptions {
     /// The command that replays the seed.
     pub fn command(&self) -> String {
         let (seed, steps) = (self.seed, self.steps);
-        let mode = match self.has_transactions {
-            true => "--cluster --transactions",
-            false => "--cluster",
+        let mode = if self.has_transactions {
+            "--cluster --transactions"
+        } else {
+            "--cluster"
         };
         let balance = if self.has_balancer { " --balance" } else { "" };
         format!("ringlog sim {mode}{balance} --seed {seed} --steps {steps}")
@@ -193,9 +194,10 @@ impl Cluster {
                 cluster.settle_disputes();
             }
             cluster.check_in_sync()?;
-            match cluster.sim.is_running(workload) {
-                true => Err(format!("these clients wait: {:?}", shared.clients.borrow())),
-                false => cluster.check_quorum(),
+            if cluster.sim.is_running(workload) {
+                Err(format!("these clients wait: {:?}", shared.clients.borrow()))
+            } else {
+                cluster.check_quorum()
             }
         });
         self.read_all_records();
@@ -209,9 +211,10 @@ impl Cluster {
             return;
         }
         for (_, history) in shared.metadata().live() {
-            shared.count(match history.loss.is_permitted {
-                true => Event::LossPermitted,
-                false => Event::LossForbidden,
+            shared.count(if history.loss.is_permitted {
+                Event::LossPermitted
+            } else {
+                Event::LossForbidden
             });
         }
         if shared.plan.starts_as_single_node {

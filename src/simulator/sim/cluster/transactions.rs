@@ -63,9 +63,12 @@ impl Cluster {
 
     /// Call after the fault phase.
     pub(super) fn finish_transactions(&mut self, transactions: &Transactions) {
-        self.eventually(|it| match it.sim.is_running(transactions.clients) {
-            true => Err("a transactional producer cannot commit".to_owned()),
-            false => Ok(()),
+        self.eventually(|it| {
+            if it.sim.is_running(transactions.clients) {
+                Err("a transactional producer cannot commit".to_owned())
+            } else {
+                Ok(())
+            }
         });
         let inspection = self.sim.start(self.client_machine, 1, |reactor| {
             inspect(reactor, Rc::clone(&transactions.world))
@@ -88,9 +91,10 @@ impl Shared {
 
 impl Host for Shared {
     fn brokers(&self) -> Vec<NodeId> {
-        match self.is_clustered.get() {
-            true => self.plan.brokers(),
-            false => vec![1],
+        if self.is_clustered.get() {
+            self.plan.brokers()
+        } else {
+            vec![1]
         }
     }
 

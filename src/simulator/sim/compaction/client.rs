@@ -188,9 +188,10 @@ impl Workload {
             .check(self.checker.read(&records))
             .unwrap_or_default()
         {
-            ledger.reached(match removed.is_tombstone {
-                true => State::TombstoneRemoved,
-                false => State::ValueRemoved,
+            ledger.reached(if removed.is_tombstone {
+                State::TombstoneRemoved
+            } else {
+                State::ValueRemoved
             });
         }
         true

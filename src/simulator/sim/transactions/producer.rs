@@ -218,12 +218,13 @@ impl Producer {
         written: Option<Written>,
     ) -> bool {
         let world = Rc::clone(&self.session.link.world);
-        world.observe(|history| match is_commit {
-            true => {
+        world.observe(|history| {
+            if is_commit {
                 history.request_commit(number);
                 Ok(())
+            } else {
+                history.aborted(number, || "its producer aborted it".to_owned())
             }
-            false => history.aborted(number, || "its producer aborted it".to_owned()),
         });
         let is_zombie = self.is_fenced();
         let mut result = self.session.end(is_commit).await;

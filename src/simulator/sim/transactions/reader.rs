@@ -59,9 +59,10 @@ pub(super) async fn run(mut link: Link) {
             }
             _ => {}
         }
-        let node = match world.one_in(3) {
-            true => Some(link.any_broker()),
-            false => link.route(Target::Leader(partition)).await,
+        let node = if world.one_in(3) {
+            Some(link.any_broker())
+        } else {
+            link.route(Target::Leader(partition)).await
         };
         if let Some(node) = node
             && let Some(next) = read(&mut link, node, partition, *position).await

@@ -171,17 +171,19 @@ impl Session {
     }
 
     fn produce_version(&self) -> i16 {
-        match self.is_v2 {
-            true => 12,
-            false => self.link.world.pick(&[7, 11]),
+        if self.is_v2 {
+            12
+        } else {
+            self.link.world.pick(&[7, 11])
         }
     }
 
     /// The version of EndTxn and TxnOffsetCommit.
     fn version(&self) -> i16 {
-        match self.is_v2 {
-            true => 5,
-            false => self.link.world.pick(&[3, 4]),
+        if self.is_v2 {
+            5
+        } else {
+            self.link.world.pick(&[3, 4])
         }
     }
 
@@ -199,9 +201,10 @@ impl Session {
                     error,
                     KafkaErrorCode::NETWORK_EXCEPTION | KafkaErrorCode::REQUEST_TIMED_OUT
                 );
-                match error.is_retriable() {
-                    true => Failure::GaveUp,
-                    false => Failure::Rejected(error),
+                if error.is_retriable() {
+                    Failure::GaveUp
+                } else {
+                    Failure::Rejected(error)
                 }
             })
     }

@@ -148,9 +148,10 @@ fn only_committed_records_replace_others_in_compaction() {
         let number = history.begin(epoch(1));
         let id = history.send(Some(number), FIRST, 0);
         history.placed(id, 7, Policy::Compaction).unwrap();
-        match is_commit {
-            true => commit(&mut history, number).unwrap(),
-            false => history.aborted(number, String::new).unwrap(),
+        if is_commit {
+            commit(&mut history, number).unwrap()
+        } else {
+            history.aborted(number, String::new).unwrap()
         }
         history.read((FIRST, Policy::Compaction), 0..7, &BTreeMap::new())
     };

@@ -116,9 +116,10 @@ async fn replay(
     let mut index = SegmentIndex::new(base_offset);
     let stop = scan.replay(state, &mut index, 0, 0, base_offset).await?;
     if stop.position < size {
-        let fault = match stop.fault.is_empty() {
-            true => "unexpected end of records".to_owned(),
-            false => stop.fault,
+        let fault = if stop.fault.is_empty() {
+            "unexpected end of records".to_owned()
+        } else {
+            stop.fault
         };
         return Err(LogError::corrupt(&path, stop.position, fault));
     }

@@ -207,9 +207,10 @@ impl Round {
 
     /// Returns when its next step is due, or else the next round.
     fn due_at(&self) -> Monotonic {
-        match self.waiting.is_empty() {
-            true => self.began_at + INTERVAL,
-            false => self.next_step_at,
+        if self.waiting.is_empty() {
+            self.began_at + INTERVAL
+        } else {
+            self.next_step_at
         }
     }
 

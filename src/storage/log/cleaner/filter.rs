@@ -217,11 +217,12 @@ impl Filter {
         else {
             return false;
         };
-        self.map
-            .get(key)
-            .is_none_or(|latest| match self.keeps_first_values {
-                true => record.offset == latest,
-                false => record.offset >= latest,
-            })
+        self.map.get(key).is_none_or(|latest| {
+            if self.keeps_first_values {
+                record.offset == latest
+            } else {
+                record.offset >= latest
+            }
+        })
     }
 }

@@ -128,8 +128,9 @@ impl<'a> Input<'a> {
 
 /// Cancels the pass if retention has deleted the segment.
 pub(super) fn check_in_use(segment: &Segment) -> Result<(), LogError> {
-    match segment.is_dropped() {
-        true => Err(LogError::Closed),
-        false => Ok(()),
+    if segment.is_dropped() {
+        Err(LogError::Closed)
+    } else {
+        Ok(())
     }
 }

@@ -182,10 +182,13 @@ impl JournalFolder {
 
     /// Fails if `copy` lacks anything that this directory has written to the folder `named`.
     async fn check_copy(&self, named: &Path, copy: &Path) -> Result<(), LogError> {
-        let read_own = async || match self.has_other_owner(named).await? {
-            // This is a copy of the log directory, and its original may have run since.
-            true => Ok(Vec::new()),
-            false => read_ends(self.directory.disk(), named).await,
+        let read_own = async || {
+            if self.has_other_owner(named).await? {
+                // This is a copy of the log directory, and its original may have run since.
+                Ok(Vec::new())
+            } else {
+                read_ends(self.directory.disk(), named).await
+            }
         };
         // A failing disk may be the reason for the move.
         let originals = read_own().await.unwrap_or_else(|error| {

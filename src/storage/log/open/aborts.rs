@@ -97,9 +97,10 @@ impl Opening<'_> {
         let bytes = AbortedTransaction::encode_all(&entries);
         let is_written = aborted_files::read(place, base_offset).await? == bytes
             || aborted_files::write(place, base_offset, bytes).await?;
-        segment.aborted.replace(match is_active || !is_written {
-            true => AbortIndex::in_memory(base_offset, entries, !is_written),
-            false => AbortIndex::on_disk(AbortSummary::of(base_offset, &entries)),
+        segment.aborted.replace(if is_active || !is_written {
+            AbortIndex::in_memory(base_offset, entries, !is_written)
+        } else {
+            AbortIndex::on_disk(AbortSummary::of(base_offset, &entries))
         });
         Ok(())
     }
@@ -132,9 +133,10 @@ pub(super) async fn finish(log: &LogInner) -> Result<(), LogError> {
     if log.core.borrow().segments.values().any(has_aborts) {
         log.transactions.aborted_end.set(end);
     }
-    match has_transactions {
+    if has_transactions {
         // An import leaves the directory at version 1.
-        true => log.directory.format().allow_transactions().await,
-        false => Ok(()),
+        log.directory.format().allow_transactions().await
+    } else {
+        Ok(())
     }
 }

@@ -117,9 +117,10 @@ impl Continuity {
     /// Returns how many bytes after the followed batch [`Continuity::check_bytes`] needs.
     pub(in crate::log) fn lookahead_size(&self) -> usize {
         let has_successor = self.expected < self.cleaned_batches_end();
-        match self.is_after_gap && has_successor {
-            true => HEADER_SIZE,
-            false => 0,
+        if self.is_after_gap && has_successor {
+            HEADER_SIZE
+        } else {
+            0
         }
     }
 

@@ -568,8 +568,9 @@ pub(in crate::log) fn check_in_use(
     segment: &Segment,
     path: &std::path::Path,
 ) -> Result<(), LogError> {
-    match segment.is_dropped() {
-        true => Err(LogError::io(path, std::io::ErrorKind::NotFound.into())),
-        false => Ok(()),
+    if segment.is_dropped() {
+        Err(LogError::io(path, std::io::ErrorKind::NotFound.into()))
+    } else {
+        Ok(())
     }
 }

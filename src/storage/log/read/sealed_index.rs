@@ -124,9 +124,10 @@ pub(in crate::log) async fn scan(
     let stop = scan.replay(&mut state, &mut index, 0, u64::MAX, segment.base_offset);
     let stop = stop.await?;
     if stop.position < scan.size {
-        let fault = match stop.fault.is_empty() {
-            true => "unexpected end of records".to_owned(),
-            false => stop.fault,
+        let fault = if stop.fault.is_empty() {
+            "unexpected end of records".to_owned()
+        } else {
+            stop.fault
         };
         return Err(LogError::corrupt(&path, stop.position, fault));
     }

@@ -111,10 +111,11 @@ async fn latest_in_segment(
             return Ok(found);
         }
     }
-    let indexed = match is_in_range {
+    let indexed = if is_in_range {
         // Compaction has emptied the latest batch, so the index does not lead to a record.
-        true => start,
-        false => search_start(log, segment, &|it| it.offset < end).await?,
+        start
+    } else {
+        search_start(log, segment, &|it| it.offset < end).await?
     };
     let mut latest: Option<TimestampOffset> = None;
     let start = start.max(indexed);
@@ -216,9 +217,10 @@ pub(in crate::log) async fn sure_max_timestamp(
     let end = segment.end_offset.get();
     scan(log, offset, end, async |_, batch, _| {
         found = found.max(batch.max_timestamp);
-        Ok(match found > latest {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
+        Ok(if found > latest {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
         })
     })
     .await?;

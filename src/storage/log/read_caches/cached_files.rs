@@ -64,9 +64,10 @@ impl CachedFiles {
                 continue;
             };
             let own_count = cached.runs().count();
-            match count + own_count > RUN_COUNT_MAX {
-                true => *cached.runs() = VerifiedRuns::default(),
-                false => count += own_count,
+            if count + own_count > RUN_COUNT_MAX {
+                *cached.runs() = VerifiedRuns::default()
+            } else {
+                count += own_count
             }
         }
     }

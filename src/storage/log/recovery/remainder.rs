@@ -40,12 +40,11 @@ impl RestBounds {
         let offset_count = i64::from(header.last_offset_delta) + 1;
         let record_count = i64::from(header.record_count);
         let is_sound = offset_count > 0 && header.codec().is_ok();
-        match self.is_old(header) {
-            true => is_sound && record_count == offset_count,
-            false => {
-                let may_come = header.base_offset >= self.end_offset;
-                is_sound && may_come && (0..=offset_count).contains(&record_count)
-            }
+        if self.is_old(header) {
+            is_sound && record_count == offset_count
+        } else {
+            let may_come = header.base_offset >= self.end_offset;
+            is_sound && may_come && (0..=offset_count).contains(&record_count)
         }
     }
 
@@ -123,9 +122,10 @@ impl RestWalk {
         let inside = |position: u64| (position.clamp(at, end) - at) as usize;
         let from = inside(self.next);
         let is_empty = end_of_nonzero(&chunk[inside(self.unknown)..size]) == 0;
-        let found = match is_empty {
-            true => None,
-            false => (from..size).find(|&index| self.bounds.may_be_header(&chunk[index..])),
+        let found = if is_empty {
+            None
+        } else {
+            (from..size).find(|&index| self.bounds.may_be_header(&chunk[index..]))
         };
         let to = found.unwrap_or(size);
         let unknown = inside(self.unknown);

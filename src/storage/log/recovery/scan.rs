@@ -42,9 +42,10 @@ impl Scan {
         state: &LogState,
         later: &[Offset],
     ) -> Result<(), LogError> {
-        let (named, reached) = match state.log_start_offset > self.recovery_point {
-            true => ("log start offset", state.log_start_offset),
-            false => ("recovery point", self.recovery_point),
+        let (named, reached) = if state.log_start_offset > self.recovery_point {
+            ("log start offset", state.log_start_offset)
+        } else {
+            ("recovery point", self.recovery_point)
         };
         let end_needed = later.first().map_or(reached, |&next| next.min(reached));
         if stop.position >= self.state_from && state.log_end_offset >= end_needed {

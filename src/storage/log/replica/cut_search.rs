@@ -168,9 +168,12 @@ async fn replay_stretches(
             return Err(LogError::corrupt(&path, stop.position, stop.fault));
         }
         let found = &state.producers;
-        let is_enough = |&id: &ProducerId| match size < HISTORY_SIZE_MAX {
-            true => found.has_recent_batches(id),
-            false => found.get(id).or(kept.get(id)).is_some(),
+        let is_enough = |&id: &ProducerId| {
+            if size < HISTORY_SIZE_MAX {
+                found.has_recent_batches(id)
+            } else {
+                found.get(id).or(kept.get(id)).is_some()
+            }
         };
         if ids.iter().all(is_enough) {
             return Ok(Some(Replayed {

@@ -156,9 +156,10 @@ impl Log {
     fn check_ends_at(&self, end: Offset) -> Result<(), ReplicateError> {
         let log = &self.inner;
         log.check_open()?;
-        match log.is_truncating.get() || log.state.borrow().log_end_offset != end {
-            true => Err(ReplicateError::Changed),
-            false => Ok(()),
+        if log.is_truncating.get() || log.state.borrow().log_end_offset != end {
+            Err(ReplicateError::Changed)
+        } else {
+            Ok(())
         }
     }
 

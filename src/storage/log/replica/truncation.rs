@@ -227,9 +227,10 @@ async fn truncate_segment(
     if must_copy || !matches!(file.release_pages(position).await, Ok(true)) {
         return replace_with_prefix(log, segment, &file, position).await;
     }
-    let end = match log.directory.breaks(BrokenRule::CutsNothing) {
-        true => position,
-        false => segment.size.get(),
+    let end = if log.directory.breaks(BrokenRule::CutsNothing) {
+        position
+    } else {
+        segment.size.get()
     };
     truncate_file(log.directory.disk(), (&file, &path), position, end).await?;
     Ok(file)

@@ -95,10 +95,11 @@ impl Log {
     /// progress for `time`.
     pub fn is_directory_stuck(&self, time: Duration) -> bool {
         let directory = &self.inner.directory;
-        let changed_at = match self.is_directory_out_of_space() {
+        let changed_at = if self.is_directory_out_of_space() {
             // Failed retries are no progress.
-            true => Monotonic(0),
-            false => directory.disk().last_changed_at(),
+            Monotonic(0)
+        } else {
+            directory.disk().last_changed_at()
         };
         let commits = directory.journal().and_then(|it| it.running_commits());
         directory

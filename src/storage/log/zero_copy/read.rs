@@ -294,9 +294,10 @@ impl Source {
     /// Returns the end of the pages that no write will change any more.
     fn settled_end(&self) -> u64 {
         let written = self.segment.written_position.get();
-        match self.segment.is_sealed() {
-            true => written,
-            false => written - written % self.cached.file.page_size(),
+        if self.segment.is_sealed() {
+            written
+        } else {
+            written - written % self.cached.file.page_size()
         }
     }
 
@@ -390,9 +391,10 @@ impl Source {
         } else {
             (position, *request)
         };
-        let size_min = match self.segment.is_sealed() {
-            true => 1,
-            false => read_size::usual(rest.size_max) as u64,
+        let size_min = if self.segment.is_sealed() {
+            1
+        } else {
+            read_size::usual(rest.size_max) as u64
         };
         let is_there = self.settled_end().saturating_sub(position) >= size_min;
         (is_there && !self.segment.is_dropped() && is_cold(&self.log, &rest))

@@ -52,10 +52,11 @@ impl AbortLookup {
     }
 
     fn attach(&self, read: &mut PartitionRead, found: Vec<AbortedTransaction>) {
-        match self.log.has_same_batches(read.generation, &self.offsets) {
-            true => read.aborted = found,
+        if self.log.has_same_batches(read.generation, &self.offsets) {
+            read.aborted = found
+        } else {
             // Transactions may have been deleted with the records; the consumer fetches again.
-            false => read.leave_out(),
+            read.leave_out()
         }
     }
 }

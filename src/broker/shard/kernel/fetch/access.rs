@@ -68,9 +68,10 @@ pub(super) fn access(
     {
         return replicate(core, replica, reader, item, sender);
     }
-    let bounds = match replica.has_history() {
-        true => bounds_with_history(replica, item),
-        false => replica.fetch_bounds(item),
+    let bounds = if replica.has_history() {
+        bounds_with_history(replica, item)
+    } else {
+        replica.fetch_bounds(item)
     };
     let rack = reader.rack.as_deref().filter(|_| !bounds.ends_the_wait());
     let nearby = rack.map_or(Vec::new(), |rack| followers_in_rack(core, replica, rack));
@@ -94,12 +95,13 @@ fn bounds_with_history(replica: &Replica, item: &PartitionQuery) -> PartitionRea
         .leader()
         .check_leadership(item.current_leader_epoch)
         .is_ok();
-    let mut bounds = match is_serving && replica.is_remote(item.fetch_offset) {
-        true => PartitionRead {
+    let mut bounds = if is_serving && replica.is_remote(item.fetch_offset) {
+        PartitionRead {
             is_remote: true,
             ..replica.offsets(&replica.log().state())
-        },
-        false => replica.fetch_bounds(item),
+        }
+    } else {
+        replica.fetch_bounds(item)
     };
     if !bounds.error.is_error() {
         bounds.log_start_offset = replica.readable_start().unwrap_or(-1);

@@ -146,13 +146,14 @@ fn cut(batches: ReadBatches, range: &DeferredRange, size_max: usize) -> RangeChu
     let available = batches.size - range.skipped_size;
     let taken = available.min(size_max);
     let is_cut = taken < available;
-    let chunks = match is_cut || range.skipped_size > 0 || taken <= COPIED_SIZE_MAX {
-        true => vec![copied(&batches.chunks, range.skipped_size, taken)],
-        false => batches.chunks,
+    let chunks = if is_cut || range.skipped_size > 0 || taken <= COPIED_SIZE_MAX {
+        vec![copied(&batches.chunks, range.skipped_size, taken)]
+    } else {
+        batches.chunks
     };
     let size = range.size - taken;
-    let rest = match is_cut {
-        true => DeferredRange {
+    let rest = if is_cut {
+        DeferredRange {
             skipped_size: range.skipped_size + taken,
             size,
             // The owner may have to read the whole batch for each chunk.
@@ -161,14 +162,15 @@ fn cut(batches: ReadBatches, range: &DeferredRange, size_max: usize) -> RangeChu
                 ReadSource::Memory => 0,
             },
             ..*range
-        },
-        false => DeferredRange {
+        }
+    } else {
+        DeferredRange {
             offset: batches.next_offset,
             skipped_size: 0,
             size,
             preferred_size: 0,
             ..*range
-        },
+        }
     };
     RangeChunk {
         chunks,

@@ -64,14 +64,15 @@ pub(in crate::shard) fn check_start(core: &Core, image: &MetadataImage) -> Resul
         return Ok(());
     };
     let taken = taken_by(core, image);
-    match has_room(descriptors, taken) {
-        true => Ok(()),
-        false => Err(ShardError::OpenFiles {
+    if has_room(descriptors, taken) {
+        Ok(())
+    } else {
+        Err(ShardError::OpenFiles {
             partition_count: taken / PER_PARTITION,
             limit: descriptors.limit,
             // Many shards can need more descriptors than the partitions.
             wanted: (taken * PARTITIONS_SHARE).max((taken + descriptors.open) * 3 / 2),
-        }),
+        })
     }
 }
 

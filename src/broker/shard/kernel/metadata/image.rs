@@ -198,9 +198,10 @@ impl Core {
         image: &MetadataImage,
         delta: &MetadataDelta,
     ) {
-        let deleting = match self.is_cluster() {
-            true => Vec::new(),
-            false => self.delete_topics(delta),
+        let deleting = if self.is_cluster() {
+            Vec::new()
+        } else {
+            self.delete_topics(delta)
         };
         let mut changed = self.topics_changed(image, delta);
         // A single node responds after this, whereas a cluster node applies the next image.
@@ -231,9 +232,10 @@ impl Core {
         &self,
         work: impl Future<Output = T>,
     ) -> Option<T> {
-        match self.has_several_directories() {
-            true => self.reactor.timeout(log_work::WAIT_MAX, work).await,
-            false => Some(work.await),
+        if self.has_several_directories() {
+            self.reactor.timeout(log_work::WAIT_MAX, work).await
+        } else {
+            Some(work.await)
         }
     }
 
@@ -451,10 +453,11 @@ impl Core {
             if let Some(replica) = self.replica(&partition) {
                 replica.log().set_config(log_config(&self.config, &config));
                 replica.set_config(self, &config);
-                let exposed_end = match self.is_cluster() {
+                let exposed_end = if self.is_cluster() {
                     // The high watermark and a follower's next fetch wait for all that is written.
-                    true => replica.log().written_end(),
-                    false => replica.high_watermark(),
+                    replica.log().written_end()
+                } else {
+                    replica.high_watermark()
                 };
                 self.set_throttled(&replica, &config);
                 let is_ahead = exposed_end > replica.log().durable_end();

@@ -204,14 +204,13 @@ impl Core {
             return Ok(());
         }
         let config = self.latest_config(&log, config);
-        let replica = match self.is_cluster() {
-            true => {
-                let replica = Replica::in_cluster(self, partition, log, &config);
-                self.set_throttled(&replica, &config);
-                self.check_recovery(image, &replica, &directory, &report);
-                replica
-            }
-            false => Replica::lead(self, partition, log, led, &config),
+        let replica = if self.is_cluster() {
+            let replica = Replica::in_cluster(self, partition, log, &config);
+            self.set_throttled(&replica, &config);
+            self.check_recovery(image, &replica, &directory, &report);
+            replica
+        } else {
+            Replica::lead(self, partition, log, led, &config)
         };
         self.replicas.insert(Rc::clone(&replica));
         if directory.is_lost() && self.has_several_directories() {

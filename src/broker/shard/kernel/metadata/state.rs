@@ -119,9 +119,10 @@ impl Shard {
 
     pub fn topic(&self, topic_id: TopicId) -> Option<TopicView> {
         let image = self.core.metadata.image.borrow();
-        let topic = match self.core.breaks(BrokenGuarantee::ServesUnknownIds) {
-            false => image.topic(topic_id)?,
-            true => image.topic(topic_id).or_else(|| image.topics().next())?,
+        let topic = if self.core.breaks(BrokenGuarantee::ServesUnknownIds) {
+            image.topic(topic_id).or_else(|| image.topics().next())?
+        } else {
+            image.topic(topic_id)?
         };
         let topic_id = topic.topic_id;
         Some(TopicView {

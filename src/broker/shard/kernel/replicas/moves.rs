@@ -275,9 +275,10 @@ async fn alter(core: &Rc<Core>, request: MoveRequest) -> Result<(), KafkaErrorCo
     started
         .wait_until(|it| has_copy(it) || it.has_ended.get())
         .await;
-    match has_copy(&started) {
-        true => Ok(()),
-        false => Err(KafkaErrorCode::KAFKA_STORAGE_ERROR),
+    if has_copy(&started) {
+        Ok(())
+    } else {
+        Err(KafkaErrorCode::KAFKA_STORAGE_ERROR)
     }
 }
 

@@ -326,9 +326,10 @@ impl Shard {
     /// keeps the whole request in memory while it is in the tail cache, whose budget counts only
     /// the slice. If most of the request was rejected, all owners get copies.
     fn part_min(&self, accepted_size: usize, frame_size: usize) -> usize {
-        match accepted_size < frame_size / 2 {
-            true => usize::MAX,
-            false => frame_size / 2 / self.core.reactor.shard_count(),
+        if accepted_size < frame_size / 2 {
+            usize::MAX
+        } else {
+            frame_size / 2 / self.core.reactor.shard_count()
         }
     }
 }

@@ -291,9 +291,10 @@ impl Replica {
     /// Notifies the state machine that the log accepts no more appends, without waiting for the
     /// log's task to do so. The machine's state must not get ahead of the log.
     fn log_ended(&self, core: &Core) {
-        match self.log.is_closed() {
-            true => self.step(core, Event::Resign),
-            false => self.log_progressed(core),
+        if self.log.is_closed() {
+            self.step(core, Event::Resign)
+        } else {
+            self.log_progressed(core)
         }
     }
 
@@ -483,13 +484,14 @@ impl Replica {
         self.fetching_follower.get().or_else(|| {
             let leader = self.leader();
             let followers = leader.followers().iter();
-            let awaited = match outcome.error.is_error() {
+            let awaited = if outcome.error.is_error() {
                 // A timeout: the member of the ISR that holds the high watermark back.
-                true => followers.filter(|it| it.is_in_sync).min_by_key(|it| it.end),
+                followers.filter(|it| it.is_in_sync).min_by_key(|it| it.end)
+            } else {
                 // The ISR has shrunk: the follower that stopped last before the batch.
-                false => followers
+                followers
                     .filter(|it| it.end <= Some(outcome.base_offset))
-                    .max_by_key(|it| it.end),
+                    .max_by_key(|it| it.end)
             };
             awaited.map(|it| it.node_id)
         })

@@ -319,9 +319,10 @@ impl Replica {
     /// Ends the replica's roles for good, before its log is closed or after it has failed.
     pub(in crate::shard) fn withdraw(&self, core: &Core) {
         self.state.role.is_withdrawn.set(true);
-        match core.is_cluster() {
-            true => self.stop_replicating(core),
-            false => core.wake_watchers(self),
+        if core.is_cluster() {
+            self.stop_replicating(core)
+        } else {
+            core.wake_watchers(self)
         }
     }
 

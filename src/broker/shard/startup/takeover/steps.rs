@@ -28,12 +28,13 @@ pub(super) const ASIDE: &str = "ringlog";
 /// Checks that [`finish`] cannot mistake Kafka's metadata log for Ringlog's.
 pub(super) async fn check_place(reactor: &Reactor, path: &Path) -> Result<(), TakeOverError> {
     let place = path.join(METADATA_LOG);
-    match exists(&reactor.disk(), &place.join(CHECKPOINT_FILE)).await? {
-        false => Ok(()),
-        true => Err(TakeOverError::Refused(format!(
+    if exists(&reactor.disk(), &place.join(CHECKPOINT_FILE)).await? {
+        Err(TakeOverError::Refused(format!(
             "{METADATA_LOG} contains {CHECKPOINT_FILE}, which Kafka did not write; move that file \
              out of the log directory"
-        ))),
+        )))
+    } else {
+        Ok(())
     }
 }
 

@@ -159,9 +159,10 @@ impl Driver {
             } else if should_flush || (wants_fetch && pause.is_zero()) {
                 self.acknowledge(self.epoch).await.map(|()| true)
             } else {
-                match wants_fetch {
-                    true => _ = shared.reactor.timeout(pause, woken).await,
-                    false => woken.await,
+                if wants_fetch {
+                    _ = shared.reactor.timeout(pause, woken).await
+                } else {
+                    woken.await
                 }
                 continue;
             };
@@ -370,9 +371,10 @@ impl Driver {
     }
 
     fn receive(&mut self, response: ShareFetchResponse) -> bool {
-        let crc_check = match self.shared.options.check_crcs {
-            true => CrcCheck::Verify,
-            false => CrcCheck::Skip,
+        let crc_check = if self.shared.options.check_crcs {
+            CrcCheck::Verify
+        } else {
+            CrcCheck::Skip
         };
         let (mut records, mut has_failed) = (Vec::<ShareRecord>::new(), false);
         for topic in response.responses {

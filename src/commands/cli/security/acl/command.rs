@@ -121,18 +121,20 @@ impl FilterArgs {
 
 async fn list(admin: &Admin, args: &ListArgs, out: &mut Output) -> Result<()> {
     let acls = args.filter.find(admin, Pattern::Match).await?;
-    match args.json {
-        true => (acls.iter()).try_for_each(|acl| write_json(out, &acl_json(acl)))?,
-        false => write_acls(out, &acls)?,
+    if args.json {
+        (acls.iter()).try_for_each(|acl| write_json(out, &acl_json(acl)))?
+    } else {
+        write_acls(out, &acls)?
     }
     Ok(())
 }
 
 async fn add(admin: &Admin, args: &AddArgs, out: &mut Output) -> Result<()> {
     let acls = args.selection.bindings()?;
-    let results = match args.dry_run {
-        true => vec![Ok(()); acls.len()],
-        false => admin.create_acls(&acls).await?,
+    let results = if args.dry_run {
+        vec![Ok(()); acls.len()]
+    } else {
+        admin.create_acls(&acls).await?
     };
     let (mut failures, mut added) = (Failures::default(), Vec::new());
     for (acl, result) in acls.into_iter().zip(results) {

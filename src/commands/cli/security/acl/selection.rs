@@ -224,9 +224,10 @@ impl Selection {
         }
         let canonical = |host: &String| canonical_host(host).unwrap_or_else(|| host.clone());
         self.sides().into_iter().any(|(permission, own, hosts)| {
-            let is_principal = match own.is_empty() && either.is_empty() {
-                true => !hosts.is_empty(),
-                false => own.contains(&acl.principal) || either.contains(&acl.principal),
+            let is_principal = if own.is_empty() && either.is_empty() {
+                !hosts.is_empty()
+            } else {
+                own.contains(&acl.principal) || either.contains(&acl.principal)
             };
             let is_host = |host| canonical(host) == canonical(&acl.host);
             permission == acl.permission

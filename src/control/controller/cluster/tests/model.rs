@@ -170,9 +170,10 @@ impl Model {
         registration.min_insync_replicas = self.rng.u32(0..=3);
         let known = self.cluster.image().broker_directories(node_id).to_vec();
         let has_new_disk = known.is_empty() || self.rng.u8(..8) == 0;
-        registration.directories = match has_new_disk {
-            true => vec![DirectoryId(self.cluster.next_id())],
-            false => known,
+        registration.directories = if has_new_disk {
+            vec![DirectoryId(self.cluster.next_id())]
+        } else {
+            known
         };
         if self.rng.u8(..3) == 0 {
             let faults = self.logs.keys().map(|of| (*of, ReplicaFault::MayLackTail));

@@ -68,17 +68,18 @@ fn journal(host: &Host, log_dir: &LogDir) -> Finding {
 
 fn scheduler(tree: &Tree, disk: &Path) -> Finding {
     let (name, rotates) = (name_of(disk), rotates(tree, disk));
-    let (wanted, reason) = match rotates {
-        true => (
+    let (wanted, reason) = if rotates {
+        (
             "mq-deadline",
             "A rotating disk needs its requests sorted to limit seeks, and deadlines so that \
              none starves.",
-        ),
-        false => (
+        )
+    } else {
+        (
             "none",
             "The broker limits its own outstanding I/O. On a solid-state or virtual disk, a \
              scheduler only adds a lock and a queue.",
-        ),
+        )
     };
     let advice = Advice {
         check: "disk.scheduler",
@@ -125,9 +126,10 @@ fn write_cache(tree: &Tree, disk: &Disk) -> Finding {
             let reported = reported_cache(tree, &disk.path);
             let mut lower = disk.lower.iter();
             let lower = lower.find(|it| mode_of(it).is_ok_and(|mode| mode == WRITE_BACK));
-            let cached = match reported.is_some_and(|it| it.starts_with(WRITE_BACK)) {
-                true => Some(&disk.path),
-                false => lower,
+            let cached = if reported.is_some_and(|it| it.starts_with(WRITE_BACK)) {
+                Some(&disk.path)
+            } else {
+                lower
             };
             let detail = match cached.map(|it| name_of(it)) {
                 Some(name) => format!("but {name} has a write-back cache that is not flushed"),

@@ -132,9 +132,10 @@ impl Planner<'_> {
             movable - changes.len(),
             changes.len()
         );
-        match self.is_balancer_running {
-            true => advice.judge(false, format!("{current}; irqbalance controls them")),
-            false => advice.fix(changes, current),
+        if self.is_balancer_running {
+            advice.judge(false, format!("{current}; irqbalance controls them"))
+        } else {
+            advice.fix(changes, current)
         }
     }
 

@@ -65,17 +65,16 @@ pub(in crate::cli::tune) fn run(args: &IoArgs) -> Result<()> {
     let mut out = Output::new();
     // The results are printed even if the file cannot be updated.
     let written = file.map(|file| store(args, &file, &measurements, &budgets));
-    let printed = match args.json {
-        true => {
-            let report = json!({
-                "profile": args.profile,
-                "shards": shard_count,
-                "measurements": measurements,
-                "budgets": budgets,
-            });
-            write_json(&mut out, &report)
-        }
-        false => writeln!(out, "{}", block(&measurements, &budgets).join("\n")),
+    let printed = if args.json {
+        let report = json!({
+            "profile": args.profile,
+            "shards": shard_count,
+            "measurements": measurements,
+            "budgets": budgets,
+        });
+        write_json(&mut out, &report)
+    } else {
+        writeln!(out, "{}", block(&measurements, &budgets).join("\n"))
     };
     let printed = printed.and_then(|()| out.flush());
     match written.transpose()? {

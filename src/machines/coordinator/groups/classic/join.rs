@@ -26,9 +26,10 @@ pub(in crate::coordinator::groups) fn validate_join(
     {
         return Err(KafkaErrorCode::INVALID_SESSION_TIMEOUT.into());
     }
-    match request.protocols.len() <= PROTOCOLS_MAX {
-        true => Ok(()),
-        false => Err(KafkaErrorCode::INVALID_REQUEST.into()),
+    if request.protocols.len() <= PROTOCOLS_MAX {
+        Ok(())
+    } else {
+        Err(KafkaErrorCode::INVALID_REQUEST.into())
     }
 }
 
@@ -56,11 +57,12 @@ impl ClassicGroup {
         request: &JoinGroupRequest,
     ) -> Result<(), Failure> {
         let instance_id = request.group_instance_id.as_ref();
-        let known_id = match request.member_id.is_empty() {
-            true => instance_id
+        let known_id = if request.member_id.is_empty() {
+            instance_id
                 .and_then(|id| self.static_members.get(id))
-                .cloned(),
-            false => Some(own(&request.member_id)),
+                .cloned()
+        } else {
+            Some(own(&request.member_id))
         };
         self.check_capacity(context, known_id.as_ref())?;
         if !self.supports(request) {

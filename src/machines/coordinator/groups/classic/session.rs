@@ -76,9 +76,10 @@ impl ClassicGroup {
     ) -> LeaveGroupResponse {
         let member_count = self.members.len();
         let response = leave_response(request, |member| self.remove_leaving(context, member));
-        match self.members.len() < member_count {
-            true => self.rebalance(context),
-            false => self.complete_join_if_ready(context),
+        if self.members.len() < member_count {
+            self.rebalance(context)
+        } else {
+            self.complete_join_if_ready(context)
         }
         response
     }
@@ -90,9 +91,10 @@ impl ClassicGroup {
         leaving: &MemberIdentity,
     ) -> Result<(), KafkaErrorCode> {
         let instance_id = leaving.group_instance_id.as_ref();
-        let id = match leaving.member_id.is_empty() {
-            true => instance_id.and_then(|id| self.static_members.get(id)),
-            false => Some(&leaving.member_id),
+        let id = if leaving.member_id.is_empty() {
+            instance_id.and_then(|id| self.static_members.get(id))
+        } else {
+            Some(&leaving.member_id)
         };
         let id = id.cloned().ok_or(KafkaErrorCode::UNKNOWN_MEMBER_ID)?;
         context.is_resized = true;
@@ -123,9 +125,10 @@ impl ClassicGroup {
                 member.session_deadline = context.deadline(member.session_timeout_ms.max(1));
             }
         }
-        match self.remove_where(context, |member| member.session_deadline <= now) {
-            true => self.rebalance(context),
-            false => self.complete_join_if_ready(context),
+        if self.remove_where(context, |member| member.session_deadline <= now) {
+            self.rebalance(context)
+        } else {
+            self.complete_join_if_ready(context)
         }
         if self
             .phase_deadline

@@ -133,9 +133,10 @@ impl ConsumerGroup {
             .classic
             .as_ref()
             .ok_or(KafkaErrorCode::UNKNOWN_MEMBER_ID)?;
-        match generation == member.current.epoch {
-            true => Ok((member, classic)),
-            false => Err(KafkaErrorCode::ILLEGAL_GENERATION.into()),
+        if generation == member.current.epoch {
+            Ok((member, classic))
+        } else {
+            Err(KafkaErrorCode::ILLEGAL_GENERATION.into())
         }
     }
 
@@ -207,9 +208,10 @@ impl ConsumerGroup {
                 MemberState::Revoking => true,
                 MemberState::Unreleased => !self.waits_for_others(member),
             };
-        match must_rejoin {
-            true => Err(self.demand_rejoin(context, id)),
-            false => Ok(()),
+        if must_rejoin {
+            Err(self.demand_rejoin(context, id))
+        } else {
+            Ok(())
         }
     }
 

@@ -48,9 +48,10 @@ pub(in crate::coordinator::groups) fn metadata_hash(topics: &[Arc<TopicImage>]) 
         topic.topic_id.0.into_iter().chain(count.to_be_bytes())
     });
     let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    match topics.is_empty() {
-        true => 0,
-        false => bytes.fold(0xcbf2_9ce4_8422_2325, step) as i64,
+    if topics.is_empty() {
+        0
+    } else {
+        bytes.fold(0xcbf2_9ce4_8422_2325, step) as i64
     }
 }
 

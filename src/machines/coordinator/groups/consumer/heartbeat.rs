@@ -163,9 +163,10 @@ impl ConsumerGroup {
             let topics = topics.iter();
             Partitions::of_topics(topics.map(|it| (from_uuid(it.topic_id), it.partitions.clone())))
         });
-        let id = match request.member_id.is_empty() {
-            true => context.consumer_member_id(),
-            false => own(&request.member_id),
+        let id = if request.member_id.is_empty() {
+            context.consumer_member_id()
+        } else {
+            own(&request.member_id)
         };
         let instance_id = request.instance_id.as_ref();
         let before_id = match request.member_epoch {

@@ -62,9 +62,10 @@ impl ConsumerGroup {
         Current {
             epoch: self.target_epoch,
             previous_epoch: current.epoch,
-            state: match assigned.len() == member.target.len() {
-                true => MemberState::Stable,
-                false => MemberState::Unreleased,
+            state: if assigned.len() == member.target.len() {
+                MemberState::Stable
+            } else {
+                MemberState::Unreleased
             },
             assigned,
             revoking: Partitions::default(),

@@ -31,12 +31,13 @@ pub(in crate::coordinator::groups) fn encode(
     }
     value.string(&committed.metadata);
     value.i64(committed.commit_timestamp);
-    match has_expiry {
-        true => value.i64(committed.expire_timestamp),
-        false => value.end_with_tags(&[
+    if has_expiry {
+        value.i64(committed.expire_timestamp)
+    } else {
+        value.end_with_tags(&[
             (TOPIC_ID_TAG, Some(&committed.topic_id.0[..])),
             (MIRRORED_TAG, committed.is_mirrored.then_some(&[][..])),
-        ]),
+        ])
     }
     Subject::Offset(topic, partition).record(group_id, Some(value))
 }

@@ -102,9 +102,10 @@ impl ShareGroup {
     }
 
     pub(in crate::coordinator::groups) fn state_name(&self) -> &'static str {
-        match self.members.is_empty() {
-            true => "Empty",
-            false => "Stable",
+        if self.members.is_empty() {
+            "Empty"
+        } else {
+            "Stable"
         }
     }
 

@@ -56,15 +56,14 @@ fn check_epoch(assigned: &Assigned, epoch: i32) -> Result<(), Failure> {
     if [known, assigned.previous_epoch].contains(&epoch) {
         return Ok(());
     }
-    let (relation, detail) = match epoch > known {
-        true => ("greater", String::new()),
-        false => {
-            let previous = assigned.previous_epoch;
-            (
-                "smaller",
-                format!(", and it does not match the previous member epoch ({previous})"),
-            )
-        }
+    let (relation, detail) = if epoch > known {
+        ("greater", String::new())
+    } else {
+        let previous = assigned.previous_epoch;
+        (
+            "smaller",
+            format!(", and it does not match the previous member epoch ({previous})"),
+        )
     };
     let message = format!(
         "The share group member has a {relation} member epoch ({epoch}) than the one known by the \
@@ -130,9 +129,10 @@ impl ShareGroup {
             self.trim_target(context, &id);
         }
         let settings = context.settings().share.of_group(context.group_config());
-        let interval_ms = match self.task.is_some() && !self.is_failing {
-            true => settings.heartbeat_interval_ms.min(INITIALIZING_INTERVAL_MS),
-            false => settings.heartbeat_interval_ms,
+        let interval_ms = if self.task.is_some() && !self.is_failing {
+            settings.heartbeat_interval_ms.min(INITIALIZING_INTERVAL_MS)
+        } else {
+            settings.heartbeat_interval_ms
         };
         let member = self
             .members

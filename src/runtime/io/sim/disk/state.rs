@@ -738,9 +738,10 @@ impl DiskState {
             if submitted.operation.descriptor().is_some() {
                 continue;
             }
-            match survival.keeps(&mut self.chance) {
-                true => self.begin(submitted.operation),
-                false => self.leave_aside(&submitted.operation),
+            if survival.keeps(&mut self.chance) {
+                self.begin(submitted.operation)
+            } else {
+                self.leave_aside(&submitted.operation)
             }
         }
         self.descriptors.clear();

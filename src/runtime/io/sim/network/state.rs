@@ -278,9 +278,10 @@ impl Network {
             let message = format!("connection to {to} refused");
             return Err(Error::new(ErrorKind::ConnectionRefused, message));
         };
-        let from_ip = match to.ip().is_loopback() {
-            true => IpAddr::V4(Ipv4Addr::LOCALHOST),
-            false => machine.address(),
+        let from_ip = if to.ip().is_loopback() {
+            IpAddr::V4(Ipv4Addr::LOCALHOST)
+        } else {
+            machine.address()
         };
         let ends = [
             new_end(process, machine, SocketAddr::new(from_ip, port)),
@@ -658,9 +659,10 @@ impl Network {
         to: MachineId,
         blocked: bool,
     ) {
-        match blocked {
-            true => self.blocked.insert((from, to)),
-            false => self.blocked.remove(&(from, to)),
+        if blocked {
+            self.blocked.insert((from, to))
+        } else {
+            self.blocked.remove(&(from, to))
         };
     }
 }

@@ -112,9 +112,10 @@ fn key_and_token_files_may_have_a_byte_order_mark() {
     for is_utf16 in [false, true] {
         let saved = |text: String| -> Vec<u8> {
             let text = format!("\u{feff}{text} \r\n");
-            match is_utf16 {
-                true => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-                false => text.into_bytes(),
+            if is_utf16 {
+                text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+            } else {
+                text.into_bytes()
             }
         };
         std::fs::write(&keys, saved(key_set(&[&key]))).unwrap();

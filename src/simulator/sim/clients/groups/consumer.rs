@@ -149,9 +149,10 @@ impl Consumer<'_> {
             Some(error) if is_fencing(error) && !is_joining => {
                 self.member.fenced(error).await;
                 // Clients differ in whether they rejoin with the same ID.
-                match self.member.link.one_in(2) {
-                    true => self.member.forget_epoch(),
-                    false => self.member.forget_membership(),
+                if self.member.link.one_in(2) {
+                    self.member.forget_epoch()
+                } else {
+                    self.member.forget_membership()
                 }
             }
             Some(error) => {
@@ -190,9 +191,10 @@ impl Consumer<'_> {
         }
         member
             .link
-            .reached(match self.uses_regex && !self.assigned.is_empty() {
-                true => State::RegexAssignment,
-                false => State::ConsumerAssignment,
+            .reached(if self.uses_regex && !self.assigned.is_empty() {
+                State::RegexAssignment
+            } else {
+                State::ConsumerAssignment
             });
     }
 

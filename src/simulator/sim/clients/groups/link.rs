@@ -89,9 +89,10 @@ impl Link {
 
     /// Draws a version from `low` to `high`, both included. Half of the draws return `high`.
     pub(super) fn version(&self, low: i16, high: i16) -> i16 {
-        match self.one_in(2) {
-            true => high,
-            false => low + self.cast.ledger.below((high - low + 1) as u64) as i16,
+        if self.one_in(2) {
+            high
+        } else {
+            low + self.cast.ledger.below((high - low + 1) as u64) as i16
         }
     }
 

@@ -56,9 +56,10 @@ async fn run_slot(link: Link, roster: Rc<Roster>, slot: usize) {
             Protocols::Consumer => false,
             Protocols::Mixed => !link.one_in(3),
         };
-        match is_classic {
-            true => classic::run(&mut member).await,
-            false => consumer::run(&mut member).await,
+        if is_classic {
+            classic::run(&mut member).await
+        } else {
+            consumer::run(&mut member).await
         }
         roster.members.borrow_mut().remove(&slot);
         predecessor = member.into_predecessor();

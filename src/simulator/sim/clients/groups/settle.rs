@@ -135,9 +135,10 @@ fn check_stable(
             }
         }
     }
-    match unowned.is_empty() {
-        true => Ok(()),
-        false => Err(format!("no member owns {unowned:?}")),
+    if unowned.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("no member owns {unowned:?}"))
     }
 }
 

@@ -166,10 +166,12 @@ pub(super) async fn create_topic(link: &mut Link, topic: &TopicPlan) {
         .with_num_partitions(topic.partition_count)
         .with_configs(configs.collect());
     loop {
-        creatable.replication_factor = match link.shared.is_clustered.get() {
-            true if is_default => -1,
-            true => topic.replication_factor as i16,
-            false => 1,
+        creatable.replication_factor = if !link.shared.is_clustered.get() {
+            1
+        } else if is_default {
+            -1
+        } else {
+            topic.replication_factor as i16
         };
         let request = CreateTopicsRequest::default()
             .with_topics(vec![creatable.clone()])

@@ -105,9 +105,10 @@ impl Committer {
             && leadership == self.leadership(node)
             && !shared.may_lose(partition)
         {
-            shared.count(match coordinator == node {
-                true => Event::CommitChecked,
-                false => Event::CommitSurvivedFailover,
+            shared.count(if coordinator == node {
+                Event::CommitChecked
+            } else {
+                Event::CommitSurvivedFailover
             });
             let is_in_doubt = self.unanswered.contains(&found) || self.failed.contains(&found);
             if found != expected && !is_in_doubt {

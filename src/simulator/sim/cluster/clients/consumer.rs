@@ -46,9 +46,10 @@ pub(super) async fn run(mut link: Link) {
         if link.shared.one_in(6) {
             *position = link.shared.below(*position as u64 + 1) as Offset;
         }
-        let node = match link.shared.one_in(2) {
-            true => route.leader,
-            false => link.shared.pick(&route.replicas),
+        let node = if link.shared.one_in(2) {
+            route.leader
+        } else {
+            link.shared.pick(&route.replicas)
         };
         if let Some(next) = read(&mut link, &topic, &route, node, *position).await {
             *position = next;
@@ -251,9 +252,10 @@ async fn read(
     let verdict = verdict.map_err(|text| format!("in a fetch from node {node}, {text}"));
     shared.check_partition(of, verdict);
     if read.next > position {
-        shared.count(match node == route.leader {
-            true => Event::LeaderRead,
-            false => Event::FollowerRead,
+        shared.count(if node == route.leader {
+            Event::LeaderRead
+        } else {
+            Event::FollowerRead
         });
         if let Some(store) = &shared.store {
             store.count_if_remote(
@@ -346,9 +348,10 @@ impl Read<'_> {
         }
         self.next = offset;
         self.shared.count(Event::Compacted);
-        match self.may_lose {
-            true => Ok(()),
-            false => records.compacted(skipped),
+        if self.may_lose {
+            Ok(())
+        } else {
+            records.compacted(skipped)
         }
     }
 }

@@ -70,9 +70,10 @@ impl Link {
         version: i16,
         request: R,
     ) -> Option<R::Response> {
-        let node = match self.shared.is_clustered.get() {
-            true => self.shared.pick(&self.shared.plan.brokers()),
-            false => 1,
+        let node = if self.shared.is_clustered.get() {
+            self.shared.pick(&self.shared.plan.brokers())
+        } else {
+            1
         };
         self.call(node, version, request).await
     }

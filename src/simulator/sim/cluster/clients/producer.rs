@@ -77,9 +77,10 @@ impl Batch {
         let mut checker = shared.records.borrow_mut();
         let checker = checker.entry(of).or_default();
         for (offset, &id) in (base..).zip(&self.ids) {
-            let verdict = match is_committed {
-                true => checker.commit(offset, id),
-                false => checker.appended(offset, id),
+            let verdict = if is_committed {
+                checker.commit(offset, id)
+            } else {
+                checker.appended(offset, id)
             };
             shared.check_partition(of, verdict);
         }

@@ -66,12 +66,11 @@ impl Stage {
     }
 
     fn crash(&self, process: ProcessId, is_power_loss: bool) {
-        match is_power_loss {
-            true => self.sim.power_cut(MachineId::FIRST),
-            false => {
-                self.sim.kill(process);
-                self.sim.run_for(Duration::from_millis(100));
-            }
+        if is_power_loss {
+            self.sim.power_cut(MachineId::FIRST)
+        } else {
+            self.sim.kill(process);
+            self.sim.run_for(Duration::from_millis(100));
         }
         let is_cleaned = self.has_file(".manifest") || self.has_file(".swap");
         assert!(!is_cleaned || version(&self.sim) == 2);

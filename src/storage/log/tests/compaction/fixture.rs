@@ -59,10 +59,11 @@ pub(super) fn put_bytes(log: &Log, bytes: &Bytes) {
     let (head, body) = (header.head(base_offset, 0), bytes.slice(HEAD_SIZE..));
     let placed = [&head[..], &body[..]].concat();
     let placed = BatchView::parse(&placed).unwrap();
-    match placed.is_control() {
+    if placed.is_control() {
         // The log applies markers itself.
-        true => _ = log.state().epochs.assign(0, base_offset),
-        false => replay_batch(&mut Decompressor::new(), &placed, &mut log.state()),
+        _ = log.state().epochs.assign(0, base_offset)
+    } else {
+        replay_batch(&mut Decompressor::new(), &placed, &mut log.state())
     }
     log.state().log_end_offset = placed.next_offset();
     log.append(&BatchToAppend {

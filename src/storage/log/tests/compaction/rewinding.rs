@@ -53,9 +53,10 @@ fn a_crash_at_any_step_of_a_restart_leaves_the_old_log_or_the_new_one() {
             });
             sim.run_until(|_| phase.get() > 0);
             sim.run_steps(step_count);
-            match is_power_loss {
-                true => sim.power_cut(MachineId::FIRST),
-                false => sim.kill(process),
+            if is_power_loss {
+                sim.power_cut(MachineId::FIRST)
+            } else {
+                sim.kill(process)
             }
             let phase = phase.get();
             run(&sim, move |reactor| async move {

@@ -106,9 +106,12 @@ pub(super) async fn link(reactor: &Reactor, logs: &[Log]) {
 /// Waits until an `acks=all` request for everything in `log` would be acknowledged.
 pub(in crate::log) async fn acknowledged(log: &Log) {
     let (inner, end) = (&log.inner, log.state().log_end_offset);
-    let waiting = inner.wait_until(|ends| match inner.flushes_before_ack() {
-        true => ends.power_safe.end >= end,
-        false => ends.kill_safe.end >= end,
+    let waiting = inner.wait_until(|ends| {
+        if inner.flushes_before_ack() {
+            ends.power_safe.end >= end
+        } else {
+            ends.kill_safe.end >= end
+        }
     });
     waiting.await.unwrap();
 }
