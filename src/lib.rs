@@ -30,7 +30,7 @@ pub use ringlog_client::{batch, client, config, io, types};
 
 /// The counters, gauges and histograms of a [`server::Broker`].
 pub mod metrics {
-    pub use ringlog_base::metrics::{
+    pub use ringlog_protocol::metrics::{
         ApiSnapshot, Counter, Distribution, Gauge, HistogramSnapshot, Metric, Snapshot, Stage,
         Summary, Unit,
     };

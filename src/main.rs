@@ -13,9 +13,9 @@ static ALLOCATOR_OPTIONS: &[u8; 28] = b"oversize_threshold:33554432\0";
 
 fn main() -> ExitCode {
     // SAFETY: no thread has been started.
-    unsafe { ringlog_launcher::cli::export_krb5_config() };
-    ringlog_launcher::cli::allocator::release_large_buffers_at_once();
-    ringlog_commands::cli::main()
+    unsafe { ringlog_node_cli::export_krb5_config() };
+    ringlog_node_cli::allocator::release_large_buffers_at_once();
+    ringlog_cli::main()
 }
 
 #[cfg(test)]
@@ -31,7 +31,7 @@ mod tests {
     /// Otherwise the buffers of consecutive large batches add up, beyond the memory budget.
     #[test]
     fn a_large_buffer_leaves_memory_when_it_is_freed() {
-        ringlog_launcher::cli::allocator::release_large_buffers_at_once();
+        ringlog_node_cli::allocator::release_large_buffers_at_once();
         let before = resident_kib();
         let buffer = std::hint::black_box(vec![1_u8; 64 << 20]);
         assert!(resident_kib() > before + (48 << 10));

@@ -30,8 +30,5 @@ fn check(path: &str, expected: &str) {
 
 #[test]
 fn the_configuration_is_documented() {
-    check(
-        "docs/configuration.md",
-        &ringlog_settings::config::document(),
-    );
+    check("docs/configuration.md", &ringlog_config::document());
 }

@@ -10,12 +10,12 @@ use std::sync::{Mutex, PoisonError};
 use bytes::Bytes;
 use counting::{measured, reserved};
 use kafka_protocol::protocol::Request;
-use ringlog_base::for_request_type;
-use ringlog_base::protocol::hostile::{Direction, Fill};
-use ringlog_base::protocol::{
+use ringlog_protocol::for_request_type;
+use ringlog_protocol::hostile::{Direction, Fill};
+use ringlog_protocol::{
     APIS, Api, ApiSpec, CheckedBody, DECODED_SIZE_FLOOR, MalformedFrame, decoded_size_limit,
 };
-use ringlog_simulator::sim::{SeedOptions, run_seed};
+use ringlog_simulator::{SeedOptions, run_seed};
 
 /// The counters belong to one test at a time.
 static MEASURING: Mutex<()> = Mutex::new(());

@@ -12,14 +12,14 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use ringlog_base::protocol::{APIS, ApiSpec, FEATURES, OrderingClass};
+use ringlog_protocol::{APIS, ApiSpec, FEATURES, OrderingClass};
 
 const DOCUMENT: &str = "docs/protocol.md";
 
 const INTRODUCTION: &str = "\
 # Kafka protocol support
 
-<!-- Generated from `src/base/protocol/api.rs` and `tests/protocol_doc.rs`.
+<!-- Generated from `src/protocol/api.rs` and `tests/protocol_doc.rs`.
 Regenerate with `UPDATE=1 cargo test --test protocol_doc`. -->
 
 Ringlog implements the Kafka 4.4 wire protocol. Each [supported API](#supported-apis) is available
@@ -32,10 +32,10 @@ in every version that Kafka 4.4 serves. [Unsupported APIs](#unsupported-apis) ar
 - Unknown tagged fields and bytes after the request body are ignored. A length that exceeds the
   remaining bytes closes the connection.
 - Ringlog's own commands are JSON in tagged fields of ListPartitionReassignments and
-  AlterPartitionReassignments: 10100 for the [balancer](../src/base/protocol/balance.rs), and 10101
-  for [mirrors](../src/base/protocol/mirror.rs).
+  AlterPartitionReassignments: 10100 for the [balancer](../src/protocol/balance.rs), and 10101
+  for [mirrors](../src/protocol/mirror.rs).
 - A leader [pushes batches](replication.md#push-and-fetch) by sending its follower a Fetch with tag
-  10100, which switches the connection to a [stream](../src/base/protocol/replication_stream.rs).
+  10100, which switches the connection to a [stream](../src/protocol/replication_stream.rs).
 - `throttle_time_ms` is 0 unless the client exceeds a [quota](quotas.md).
 - On a SASL listener, any request other than ApiVersions, SaslHandshake and SaslAuthenticate closes
   the connection until the client has [authenticated](security.md#before-authentication).

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringlog_base::types::ShardId;
-use ringlog_runtime::io::{Mesh, MeshBuilder, Reactor, ReactorOptions, uring};
+use ringlog_io::{Mesh, MeshBuilder, Reactor, ReactorOptions, uring};
+use ringlog_protocol::types::ShardId;
 
 /// How long each variant runs.
 const SOAK: Duration = Duration::from_secs(3);

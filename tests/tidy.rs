@@ -133,9 +133,9 @@ fn files(root: &Path, extension: &str) -> Vec<String> {
     found
 }
 
-/// The modules of the library: the directories in each crate of `src/`.
+/// The folders of `src/` that hold code, down to a crate's top modules.
 fn modules(sources: &[Source]) -> Vec<&str> {
     let paths = sources.iter().filter_map(|it| it.path.strip_prefix("src/"));
-    let folders = paths.filter_map(|it| it.strip_suffix("/mod.rs"));
-    folders.filter(|it| it.split('/').count() == 2).collect()
+    let folders = paths.filter_map(|it| it.strip_suffix("/mod.rs").or(it.strip_suffix("/lib.rs")));
+    folders.filter(|it| it.split('/').count() <= 2).collect()
 }

@@ -5,7 +5,7 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchBuilder, BatchOptions, BatchView, Codec, DECOMPRESSED_SIZE_MAX, Decompressor,
     ProduceLimits, RecordIter, TimestampType, validate_produce,
 };

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use ringlog_base::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE};
-use ringlog_base::types::{Offset, TopicId, TopicPartition};
-use ringlog_runtime::io::{Reactor, ReactorOptions, uring};
+use ringlog_io::{Reactor, ReactorOptions, uring};
+use ringlog_protocol::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE};
+use ringlog_protocol::types::{Offset, TopicId, TopicPartition};
 use ringlog_storage::log::{
     AppendPlan, BatchToAppend, DirectoryOptions, Log, LogConfig, LogDirectory, OpenLog,
     ReadRequest, TailBudget,

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use ringlog_base::types::ShardId;
-use ringlog_runtime::io::{Mesh, MeshBuilder, Reactor, ReactorOptions, uring};
+use ringlog_io::{Mesh, MeshBuilder, Reactor, ReactorOptions, uring};
+use ringlog_protocol::types::ShardId;
 
 /// The message that ends a measurement.
 const LAST: u64 = u64::MAX;

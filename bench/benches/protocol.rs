@@ -2,13 +2,13 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use ringlog_base::protocol::messages::MetadataRequest;
-use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
-use ringlog_base::protocol::{
+use ringlog_protocol::messages::MetadataRequest;
+use ringlog_protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_protocol::types::TopicId;
+use ringlog_protocol::{
     Api, Parsed, ProduceRequestParts, ProduceTopicParts, ProducedPartition, RequestHeader,
     StrBytes, encode_request,
 };
-use ringlog_base::types::TopicId;
 
 /// The body of a whole frame.
 fn body_of(frame: Bytes) -> Bytes {

@@ -5,13 +5,13 @@ use std::future::Future;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use ringlog_base::types::KafkaErrorCode;
 use ringlog_client::client::{
     Admin, Client, ClientError, ClientOptions, ClientProperties, ClientRole, ClientSecurity,
     ConfigTarget, NewTopic, OffsetSpec,
 };
-use ringlog_launcher::cli::escape_control;
-use ringlog_runtime::io::{self, Reactor, ReactorOptions};
+use ringlog_io::{self as io, Reactor, ReactorOptions};
+use ringlog_node_cli::escape_control;
+use ringlog_protocol::types::KafkaErrorCode;
 
 use crate::options::AckClass;
 use crate::options::topic::TopicArgs;

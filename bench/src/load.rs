@@ -16,8 +16,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_protocol::types::Monotonic;
 
 use crate::base::interrupt::Interrupt;
 use crate::base::progress::LoadBar;

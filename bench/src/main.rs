@@ -41,8 +41,8 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
-use ringlog_launcher::cli::terminal::log_output::{self, LogOutput};
-use ringlog_launcher::cli::{LocalCluster, escape_control};
+use ringlog_node_cli::terminal::log_output::{self, LogOutput};
+use ringlog_node_cli::{LocalCluster, escape_control};
 
 use commands::cli::{Cli, Command};
 use output::baseline::Regression;
@@ -56,13 +56,13 @@ static ALLOCATOR_OPTIONS: &[u8; 28] = b"oversize_threshold:33554432\0";
 
 fn main() -> ExitCode {
     // SAFETY: no thread has been started.
-    unsafe { ringlog_launcher::cli::export_krb5_config() };
-    ringlog_launcher::cli::allocator::release_large_buffers_at_once();
+    unsafe { ringlog_node_cli::export_krb5_config() };
+    ringlog_node_cli::allocator::release_large_buffers_at_once();
     // `--brokers` runs this program as its brokers, so that `ringlog` need not be installed.
     if std::env::args_os().next() == Some(LocalCluster::PROGRAM_NAME.into()) {
-        return ringlog_launcher::cli::node_main();
+        return ringlog_node_cli::node_main();
     }
-    ringlog_launcher::cli::image::enter_image_volume();
+    ringlog_node_cli::image::enter_image_volume();
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("warn"));
     tracing_subscriber::fmt()

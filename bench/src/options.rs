@@ -15,12 +15,12 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use clap::builder::RangedU64ValueParser;
 use clap::{ArgGroup, Args, ValueEnum};
-use ringlog_base::batch::Codec;
 use ringlog_client::client::ClientProperties;
-use ringlog_launcher::cli::{
+use ringlog_config::BrokerConfig;
+use ringlog_node_cli::{
     PropertyArgs, PropertyOption, convert_durations, parse_milliseconds, parse_seconds,
 };
-use ringlog_settings::config::BrokerConfig;
+use ringlog_protocol::batch::Codec;
 
 use crate::options::measuring::{BaselineArgs, DiskArgs};
 use crate::options::shape::ShapeFile;

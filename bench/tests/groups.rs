@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use ringlog_broker::server::Broker;
-use ringlog_runtime::io::StopSignal;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::StopSignal;
 use serde_json::Value;
 
 fn start(directory: &Path) -> Broker {

@@ -9,14 +9,14 @@ use std::process::{Command, Output};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use ringlog_base::protocol::messages::{
+use ringlog_broker::server::Broker;
+use ringlog_config::BrokerConfig;
+use ringlog_io::StopSignal;
+use ringlog_protocol::messages::{
     DeleteTopicsRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
 };
-use ringlog_base::protocol::{Api, Parsed, RequestHeader, decode_response};
-use ringlog_base::types::ErrorCode;
-use ringlog_broker::server::Broker;
-use ringlog_runtime::io::StopSignal;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_protocol::types::ErrorCode;
+use ringlog_protocol::{Api, Parsed, RequestHeader, decode_response};
 use serde_json::Value;
 use tempfile::TempDir;
 

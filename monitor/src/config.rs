@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use ringlog_client::client::{BrokerAddress, ClientOptions};
-use ringlog_launcher::cli::escape_control;
+use ringlog_node_cli::escape_control;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use url::Url;

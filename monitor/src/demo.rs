@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use fastrand::Rng;
-use ringlog_base::batch::Header;
 use ringlog_client::client::{
     Admin, AutoOffsetReset, Client, ClientOptions, Consumer, ConsumerOptions, NewTopic, Producer,
     ProducerOptions, ProducerRecord,
 };
-use ringlog_launcher::cli::{LocalCluster, LocalOptions};
-use ringlog_runtime::io::{Reactor, ReactorOptions, StopSignal};
+use ringlog_io::{Reactor, ReactorOptions, StopSignal};
+use ringlog_node_cli::{LocalCluster, LocalOptions};
+use ringlog_protocol::batch::Header;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -90,7 +90,7 @@ impl Demo {
         };
         let signal = stop.clone();
         let body = move |reactor| run(reactor, servers.clone(), signal.clone());
-        drop(ringlog_runtime::io::start(options, body)?);
+        drop(ringlog_io::start(options, body)?);
         Ok(Demo {
             stop,
             registry: schemas::Registry::start()?,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail, ensure};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use ringlog_settings::config::{decode_properties, properties};
+use ringlog_config::{decode_properties, properties};
 
 use crate::config::{ClusterConfig, Config};
 

@@ -6,10 +6,10 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail, ensure};
 use clap::Parser;
-use ringlog_launcher::cli::systemd::{self, WithPriority};
-use ringlog_launcher::cli::{LocalCluster, escape_control, parse_arguments};
 use ringlog_monitor::cluster::bootstrap_servers_in;
 use ringlog_monitor::{ClusterConfig, Config, Demo, Monitor, SchemaRegistryConfig};
+use ringlog_node_cli::systemd::{self, WithPriority};
+use ringlog_node_cli::{LocalCluster, escape_control, parse_arguments};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
@@ -148,14 +148,14 @@ impl Arguments {
 
 fn main() -> ExitCode {
     // SAFETY: no thread has been started.
-    unsafe { ringlog_launcher::cli::export_krb5_config() };
-    ringlog_launcher::cli::allocator::release_large_buffers_at_once();
+    unsafe { ringlog_node_cli::export_krb5_config() };
+    ringlog_node_cli::allocator::release_large_buffers_at_once();
     // The demo runs this program as its brokers, so that `ringlog` need not be installed.
     if std::env::args_os().next() == Some(LocalCluster::PROGRAM_NAME.into()) {
-        return ringlog_commands::cli::main();
+        return ringlog_cli::main();
     }
     let arguments = parse_arguments::<Arguments>();
-    ringlog_launcher::cli::image::enter_image_volume();
+    ringlog_node_cli::image::enter_image_volume();
     let filter = EnvFilter::try_from_env("RINGLOG_LOG");
     tracing_subscriber::fmt()
         .with_env_filter(filter.unwrap_or_else(|_| "warn,sqlx=error,ringlog_monitor=info".into()))

@@ -5,11 +5,49 @@
 
 #![forbid(unsafe_code)]
 
+mod admin;
+mod admin_balance;
+mod admin_cluster;
+mod admin_features;
+mod admin_metrics;
+mod admin_mirror;
+mod admin_producers;
+mod admin_replicas;
+mod admin_security;
+mod admin_topics;
+mod backoff;
+mod canonical_names;
+pub mod client;
+mod cluster_view;
+mod configs;
+mod connection;
+mod consumer;
+mod coordinator;
+mod error;
+mod fetch_session;
+mod fetcher;
+mod group_admin;
+mod options;
+mod producer;
+mod properties;
+#[doc(hidden)]
+pub mod replica_session;
+mod routing;
+#[cfg(any(test, feature = "scripted-broker"))]
+#[doc(hidden)]
+pub mod scripted;
+mod security;
+mod serialization;
+#[cfg(test)]
+mod tests;
+mod throttle;
+mod transaction_admin;
+
 /// Record batch v2: parsing, validation, iteration, building and compression.
 ///
-/// See the [overview](ringlog_base::batch).
+/// See the [overview](ringlog_protocol::batch).
 pub mod batch {
-    pub use ringlog_base::batch::{
+    pub use ringlog_protocol::batch::{
         BatchBuilder, BatchError, BatchHeader, BatchIter, BatchOptions, BatchView, CRC_START,
         Codec, Compression, ControlRecord, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor,
         HEAD_SIZE, HEADER_SIZE, Header, Headers, LOG_OVERHEAD, LeaderChange, NO_LEADER_EPOCH,
@@ -19,56 +57,32 @@ pub mod batch {
     };
 }
 
-/// Kafka client: connections, producer, fetcher and admin calls.
-///
-/// See the [overview](ringlog_clients::client).
-pub mod client {
-    pub use ringlog_clients::client::{
-        AcknowledgeType, AcknowledgementMode, Acks, AclBinding, AclFilter, AclOperation,
-        AclPatternType, AclPermission, AclResource, AclResourceType, AcquireMode, Admin, Assignor,
-        AutoOffsetReset, Backoff, BatchReport, BrokerAddress, BrokerView, BytesSerde, Client,
-        ClientError, ClientOptions, ClientProperties, ClientQuota, ClientRole, ClientSecurity,
-        ClusterView, CommittedOffset, ConfigEdit, ConfigEntry, ConfigSynonym, ConfigTarget,
-        Connection, Consumer, ConsumerError, ConsumerOptions, ConsumerRecord, Delivery,
-        Deserializer, Election, FencedProducer, FetchOptions, FetchedPartition, Fetcher,
-        GroupDescription, GroupError, GroupListing, GroupMember, GroupMetadata, GroupOffset,
-        GroupProtocol, IntegerSerde, Isolation, JsonSerde, ListenerResult, LogDirView, LongSerde,
-        MirrorPromotion, NewTopic, OffsetReset, OffsetSpec, Offsets, OnBatch, OpenTransaction,
-        PartitionChanges, PartitionLag, PartitionResults, PartitionView, Partitioner,
-        PendingCommit, PendingHeader, PendingRecord, Producer, ProducerBuilder,
-        ProducerInterceptor, ProducerOptions, ProducerRecord, ProducerView, QuorumMember,
-        QuorumView, QuotaEntity, QuotaFilter, QuotaName, Reassignment, RebalanceListener,
-        RecordMetadata, ReplicaView, RoundRobinPartitioner, ScramCredentialInfo, ScramMechanism,
-        ScramUser, SecurityAdminError, SerdeError, Serializer, ShareConsumer, ShareConsumerOptions,
-        ShareProgress, ShareRecord, StartOffset, StringSerde, TopicProducer, TopicResult,
-        TopicView, TransactionAdminError, TransactionDescription, TransactionError,
-        TransactionErrorKind, TransactionFilter, TransactionListing, TypedProducer, murmur2,
-        partition_for_key,
-    };
-}
-
 /// Loads and validates a broker's configuration.
 pub mod config {
-    pub use ringlog_settings::config::{
-        AckClass, BrokerConfig, CleanupPolicy, ConfigError, ConfigErrors, FetchPath, HostPort, Key,
-        Kind, Listener, MemoryBudget, MetricsListener, Place, Scope, Secret, Setting, Settings,
-        Source, StoredCompression, Support, TimestampType, TopicConfig, Valid, Value,
+    pub use ringlog_config::{
+        AckClass, BrokerConfig, CleanupPolicy, ConfigError, ConfigErrors, ConfigSource, FetchPath,
+        HostPort, InvalidTopicConfig, Key, Kind, Listener, MemoryBudget, MetricsListener, Place,
+        Scope, Secret, Setting, Settings, Source, StoredCompression, Support, Synonym,
+        TimestampType, TopicConfig, Valid, Value,
     };
 }
 
-/// The reactor on which a client runs, and the signal that stops a broker.
+/// The reactor on which a client runs, with its sockets and files, and the signal that stops a broker.
 pub mod io {
-    pub use ringlog_runtime::io::uring::ShardError;
-    pub use ringlog_runtime::io::{
-        Reactor, ReactorOptions, Shards, StartError, StopSignal, Task, start,
+    pub use ringlog_io::uring::ShardError;
+    pub use ringlog_io::{
+        Accepted, BufferFiller, Closer, Descriptors, DeviceFlush, DirEntry, Disk, DiskFacts,
+        DiskSpace, File, FileLock, FileSystem, IoClass, Listener, Mailbox, OpenOptions, Reactor,
+        ReactorLoad, ReactorOptions, Reader, SentBytes, Shards, SocketBuffers, StartError,
+        StopSignal, Stream, Task, WriteBuffer, WriteCache, Writer, start,
     };
 }
 
 /// Offsets, epochs, IDs, error codes and time.
 ///
-/// See the [overview](ringlog_base::types).
+/// See the [overview](ringlog_protocol::types).
 pub mod types {
-    pub use ringlog_base::types::{
+    pub use ringlog_protocol::types::{
         DirectoryId, ErrorCode, FILE_NAME_SIZE_MAX, KafkaErrorCode, LeaderEpoch, Monotonic, NodeId,
         Offset, PartitionIndex, ProducerEpoch, ProducerId, ShardId, TOPIC_NAME_SIZE_MAX, Timestamp,
         TopicId, TopicIdPartition, TopicPartition,

@@ -2,7 +2,28 @@
 
 const ROOT: &str = "ringlog";
 
-/// Paths within a crate, and what they are called in targets. The first match counts.
+/// Crates and their modules whose names in targets are not just their paths within the crate. The
+/// first match counts.
+const CRATES: &[(&str, &str)] = &[
+    ("ringlog_cli", "::cli"),
+    ("ringlog_client", "::client"),
+    ("ringlog_config::security", "::security"),
+    ("ringlog_config", "::config"),
+    ("ringlog_controller::quorum", "::quorum"),
+    ("ringlog_controller", "::controller"),
+    ("ringlog_io::http", "::http"),
+    ("ringlog_io", "::io"),
+    ("ringlog_log_state", "::log_state"),
+    ("ringlog_node_cli", "::cli"),
+    ("ringlog_protocol::assignor", "::assignor"),
+    ("ringlog_protocol::batch", "::batch"),
+    ("ringlog_protocol::metrics", "::metrics"),
+    ("ringlog_protocol::types", "::types"),
+    ("ringlog_protocol", "::protocol"),
+    ("ringlog_simulator", "::sim"),
+];
+
+/// Paths within another crate, and what they are called in targets. The first match counts.
 const RENAMED: &[(&str, &str)] = &[
     ("::log::corruption", "::log::read::corruption"),
     ("::log::directory_io", "::log::directory"),
@@ -44,20 +65,13 @@ pub struct Target([&'static [u8]; 3]);
 
 impl Target {
     pub const fn of(module_path: &'static str) -> Target {
-        let mut path = module_path.as_bytes();
-        while let [first, rest @ ..] = path
-            && *first != b':'
+        let (name, path) = without_crate(module_path);
+        if name.is_empty()
+            && let Some((name, rest)) = find(RENAMED, path)
         {
-            path = rest;
+            return Target([ROOT.as_bytes(), name.as_bytes(), rest.as_bytes()]);
         }
-        let mut renamed = RENAMED;
-        while let [(module, name), others @ ..] = renamed {
-            if let Some(rest) = below(path, module.as_bytes()) {
-                return Target([ROOT.as_bytes(), name.as_bytes(), rest]);
-            }
-            renamed = others;
-        }
-        Target([ROOT.as_bytes(), b"", path])
+        Target([ROOT.as_bytes(), name.as_bytes(), path.as_bytes()])
     }
 
     pub const fn size(&self) -> usize {
@@ -76,12 +90,38 @@ impl Target {
     }
 }
 
-/// Returns the rest of `path`, if it is `module` or lies within it.
-const fn below<'a>(path: &'a [u8], module: &[u8]) -> Option<&'a [u8]> {
+/// Splits a path that starts with a crate into what follows `ringlog` in its place, and the rest.
+pub const fn without_crate(path: &str) -> (&'static str, &str) {
+    if let Some(found) = find(CRATES, path) {
+        return found;
+    }
+    let mut size = 0;
+    while size < path.len() && path.as_bytes()[size] != b':' {
+        size += 1;
+    }
+    ("", path.split_at(size).1)
+}
+
+/// Returns the name of the first module in `table` that contains `path`, and the rest of `path`.
+const fn find<'a>(
+    mut table: &[(&str, &'static str)],
+    path: &'a str,
+) -> Option<(&'static str, &'a str)> {
+    while let [(module, name), others @ ..] = table {
+        if is_within(path.as_bytes(), module.as_bytes()) {
+            return Some((name, path.split_at(module.len()).1));
+        }
+        table = others;
+    }
+    None
+}
+
+/// Returns whether `path` is `module` or lies within it.
+const fn is_within(path: &[u8], module: &[u8]) -> bool {
     match (path, module) {
-        ([] | [b':', ..], []) => Some(path),
-        ([a, path @ ..], [b, module @ ..]) if *a == *b => below(path, module),
-        _ => None,
+        ([] | [b':', ..], []) => true,
+        ([a, path @ ..], [b, module @ ..]) => *a == *b && is_within(path, module),
+        _ => false,
     }
 }
 
@@ -104,6 +144,10 @@ mod tests {
             ("ringlog_storage::log::cleaner", "ringlog::log::cleaner"),
             ("ringlog_broker::shard::kernel", "ringlog::shard"),
             ("a::shard::kernel::fetch", "ringlog::shard::fetch"),
+            ("ringlog_io::uring::start", "ringlog::io::uring::start"),
+            ("ringlog_io::http::server", "ringlog::http::server"),
+            ("ringlog_client::producer", "ringlog::client::producer"),
+            ("ringlog_node_cli::start", "ringlog::cli::start"),
             ("a::shard::kernels", "ringlog::shard::kernels"),
         ] {
             assert_eq!(as_text(&Target::of(module_path).0.concat()), target);

@@ -160,9 +160,9 @@ class Crate:
             yield path, f"literal{brackets}"
 
     def _variants(self, path: str, item: Json, enum: Json) -> Iterator[Fact]:
-        variants = [self.index[key] for key in enum["variants"]]
+        variants = [self.index[key] for key in enum["variants"] if not is_hidden(self.index[key])]
         shapes = [variant["inner"]["variant"] for variant in variants]
-        if "non_exhaustive" not in item["attrs"]:
+        if "non_exhaustive" not in item["attrs"] and len(variants) == len(enum["variants"]):
             yield path, f"exhaustive {{{', '.join(sorted(each['name'] for each in variants))}}}"
         # Only an enum without fields can be cast with `as`.
         castable = all(shape["kind"] == "plain" for shape in shapes)

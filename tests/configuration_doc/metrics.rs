@@ -7,18 +7,18 @@ use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use ringlog_base::metrics::{
+use ringlog_protocol::metrics::{
     Broker, Buckets, DiskReport, GroupMetrics, GroupScrape, LogDirSpace, MirrorMetrics,
     ProcessLimits, ReplicationScrape, ShardMetrics, SharePartitionMetrics, ShareScrape, Stage,
     StageClock, disks_text, log_dir_space_text, mirrors_text, process_text, prometheus_text,
 };
-use ringlog_base::types::{KafkaErrorCode, Monotonic};
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic};
 
 const DOCUMENT: &str = "docs/metrics.md";
 
 /// Separates the written part of the page from the generated part.
 const MARKER: &str = "\
-<!-- The rest is generated from `src/base/metrics/`.
+<!-- The rest is generated from `src/protocol/metrics/`.
 Regenerate with `UPDATE=1 cargo test --workspace --test configuration_doc`. -->
 ";
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::time::Duration;
 
-use ringlog_runtime::io::{Accepted, Disk, File, MeshBuilder, OpenOptions, Reactor};
+use ringlog_io::{Accepted, Disk, File, MeshBuilder, OpenOptions, Reactor};
 
 /// The budget of background traffic that drivers start the shards with.
 pub(crate) const BACKGROUND_BYTES_MAX: usize = 256 << 10;

@@ -1,6 +1,6 @@
 //! Files: reads, writes, sizes, flushes, the budget of background traffic.
 
-use ringlog_runtime::io::{IoClass, OpenOptions, Reactor, WRITE_UNIT, WriteBuffer};
+use ringlog_io::{IoClass, OpenOptions, Reactor, WRITE_UNIT, WriteBuffer};
 
 use crate::cases::{
     BACKGROUND_BYTES_MAX, Case, Context, PATIENCE, case, pattern, settle, writable,
@@ -150,7 +150,7 @@ async fn a_hole_is_no_block_of_a_file(reactor: Reactor, context: Context) {
     assert!(file.has_one_name().unwrap());
     // tmpfs has no blocks.
     let facts = disk.facts(&context.directory).await.unwrap();
-    let has_blocks = facts.file_system != ringlog_runtime::io::FileSystem::Tmpfs;
+    let has_blocks = facts.file_system != ringlog_io::FileSystem::Tmpfs;
     assert_eq!(file.has_own_blocks().await.unwrap(), has_blocks);
     file.set_size(2 * end).await.unwrap();
     assert!(!file.has_own_blocks().await.unwrap());
@@ -347,7 +347,7 @@ async fn two_shards_read_and_write_one_file(reactor: Reactor, context: Context) 
     file.write_at(buffer, mine as u64, IoClass::Commit)
         .await
         .unwrap();
-    let other = ringlog_base::types::ShardId(1 - reactor.shard().0);
+    let other = ringlog_protocol::types::ShardId(1 - reactor.shard().0);
     mesh.push(other, 0);
     mesh.receive().await;
     let read = file.read_at(0, 2 * WRITE_UNIT, IoClass::Commit).await;

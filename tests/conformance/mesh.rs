@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::types::ShardId;
-use ringlog_runtime::io::{Mesh, Reactor};
+use ringlog_io::{Mesh, Reactor};
+use ringlog_protocol::types::ShardId;
 
 use crate::cases::{Case, Context, case};
 

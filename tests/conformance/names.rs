@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use ringlog_runtime::io::{Disk, IoClass, OpenOptions, Reactor, WRITE_UNIT};
+use ringlog_io::{Disk, IoClass, OpenOptions, Reactor, WRITE_UNIT};
 
 use crate::cases::{Case, Context, PATIENCE, case, writable};
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use ringlog_base::types::ShardId;
-use ringlog_runtime::io::{Listener, Reactor, Reader, Stream, Task};
+use ringlog_io::{Listener, Reactor, Reader, Stream, Task};
+use ringlog_protocol::types::ShardId;
 
 use crate::cases::{Case, Context, PATIENCE, case, pattern};
 

@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
 
 use crate::cases::{BACKGROUND_BYTES_MAX, Case, Context, cases};
 

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use ringlog_runtime::io::{Notify, Reactor, Semaphore, Task, oneshot};
+use ringlog_io::{Notify, Reactor, Semaphore, Task, oneshot};
 
 use crate::cases::{Case, Context, case, settle};
 

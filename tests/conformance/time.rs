@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_runtime::io::{IoClass, Reactor, StopSignal, WRITE_UNIT};
+use ringlog_io::{IoClass, Reactor, StopSignal, WRITE_UNIT};
 
 use crate::cases::{Case, Context, case};
 
@@ -124,7 +124,7 @@ async fn shards_know_their_numbers(reactor: Reactor, context: Context) {
     assert_eq!(reactor.shard_count(), 2);
     assert!(reactor.shard().index() < 2);
     let mesh = context.messages.join(&reactor).await;
-    let other = ringlog_base::types::ShardId(1 - reactor.shard().0);
+    let other = ringlog_protocol::types::ShardId(1 - reactor.shard().0);
     let sent = reactor.now();
     mesh.push(other, sent.0);
     let (from, other_sent) = mesh.receive().await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringlog_runtime::io::{ReactorOptions, uring};
+use ringlog_io::{ReactorOptions, uring};
 
 use crate::cases::{BACKGROUND_BYTES_MAX, Case, Context, cases};
 

@@ -1,12 +1,12 @@
 //! Searches random seeds of the broker's simulation for each broken promise, to show that its
-//! faults and clients reach them. The directed tests are in `src/simulator/sim/lives/`.
+//! faults and clients reach them. The directed tests are in `src/simulator/lives/`.
 //!
 //!     RINGLOG_SIM_BREAK=HidesCuts cargo test --workspace --test sim every_broken -- --ignored
 
 use std::fmt::Debug;
 
 use ringlog_broker::shard::{Broken, BrokenGuarantee};
-use ringlog_simulator::sim::{Fault, Invariant, SeedOptions, run_seed};
+use ringlog_simulator::{Fault, Invariant, SeedOptions, run_seed};
 use ringlog_storage::log::BrokenRule;
 
 /// Seeds within which a broken promise must be noticed, and operations of each.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ringlog_broker::server::{BrokerPlan, run_shard};
-use ringlog_runtime::io::StopSignal;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog_settings::config::BrokerConfig;
-use ringlog_simulator::sim::{Outcome, SeedOptions, run_seed};
+use ringlog_config::BrokerConfig;
+use ringlog_io::StopSignal;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_simulator::{Outcome, SeedOptions, run_seed};
 
 use crate::{from_env, run_sample};
 

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
-use ringlog_base::batch::BatchView;
 use ringlog_broker::server::{BrokerPlan, run_shard};
-use ringlog_runtime::io::sim::{DiskFault, MachineId, Simulation};
-use ringlog_runtime::io::{Reactor, StopSignal};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::sim::{DiskFault, MachineId, Simulation};
+use ringlog_io::{Reactor, StopSignal};
+use ringlog_protocol::batch::BatchView;
 
 use crate::directories::{TWO, partitions_in, world};
 use crate::frames::{scrape, start_broker};

@@ -1,6 +1,6 @@
 //! A sample of the cluster simulation's seeds. `tests/long/sim cluster` runs more.
 
-use ringlog_simulator::sim::{ClusterOptions, run_cluster_seed};
+use ringlog_simulator::{ClusterOptions, run_cluster_seed};
 
 use crate::run_sample;
 

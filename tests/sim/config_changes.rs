@@ -7,11 +7,11 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use ringlog::client::{Admin, Client, ClientOptions, ConfigEdit, ConfigTarget, NewTopic};
-use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
-use ringlog_base::protocol::to_uuid;
-use ringlog_base::types::TopicId;
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
+use ringlog_protocol::to_uuid;
+use ringlog_protocol::types::TopicId;
 
 use crate::frames::{Frames, start_broker};
 

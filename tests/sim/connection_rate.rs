@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::ApiVersionsRequest;
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
 
 use crate::frames::{Frames, scrape, simulate};
 

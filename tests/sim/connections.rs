@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest};
-use ringlog_base::types::{ErrorCode, Monotonic};
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::types::{ErrorCode, Monotonic};
 
 use crate::frames::{Frames, start_broker};
 use crate::stages::{Client, FETCH_VERSION};

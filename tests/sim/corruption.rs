@@ -5,7 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
 use ringlog_storage::log::{
     BrokenRule, CorruptionReport, CoveragePoints, DirectoryOptions, LogError,
 };

@@ -6,10 +6,10 @@ use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
+use ringlog_protocol::metrics::Counter;
 use ringlog_storage::log::{
     AppendPlan, BrokenRule, DirectoryOptions, Log, LogConfig, LogError, ReadRequest, VerifyPace,
 };

@@ -1,8 +1,8 @@
 //! Rule 5: one flush of the device stands for those of all files only where it does flush them.
 //! Elsewhere each file is synced, or a loss of power takes what was confirmed.
 
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog_runtime::io::{DiskFacts, FileSystem};
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::{DiskFacts, FileSystem};
 
 use crate::one_log::{append, directory_options, open};
 

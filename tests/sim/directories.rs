@@ -14,10 +14,10 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteRecordsRequest, InitProducerIdRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use ringlog_base::types::ErrorCode;
 use ringlog_broker::shard::ShardError;
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{DiskFault, MachineId, ProcessId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{DiskFault, MachineId, ProcessId, SimOptions, Simulation};
+use ringlog_protocol::types::ErrorCode;
 
 use crate::frames::{Frames, launch, start_broker};
 use crate::stages::{CREATE_VERSION, Client, create_request};

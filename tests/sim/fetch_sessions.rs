@@ -6,8 +6,8 @@ use ringlog::client::{
     Admin, Client, ClientOptions, FetchOptions, Fetcher, NewTopic, Producer, ProducerOptions,
     ProducerRecord, StartOffset,
 };
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
 
 use crate::frames::{scrape, start_broker};
 

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::protocol::Request;
-use ringlog_base::protocol::{
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_broker::shard::ShardError;
+use ringlog_config::BrokerConfig;
+use ringlog_io::sim::{MachineId, ProcessId, SimOptions, Simulation};
+use ringlog_io::{Closer, Reactor, Reader, StopSignal, Writer};
+use ringlog_protocol::{
     FRAME_PREFIX_SIZE, decode_response, encode_request, response_correlation_id,
     response_frame_size,
 };
-use ringlog_broker::server::{BrokerPlan, run_shard};
-use ringlog_broker::shard::ShardError;
-use ringlog_runtime::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
-use ringlog_runtime::io::{Closer, Reactor, Reader, StopSignal, Writer};
-use ringlog_settings::config::BrokerConfig;
 
 use crate::exposition::Exposition;
 

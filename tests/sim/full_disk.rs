@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::ProduceRequest;
-use ringlog_base::batch::Producer;
-use ringlog_base::types::ErrorCode;
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::batch::Producer;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::directories::delete_before;
 use crate::frames::{scrape, start_broker};

@@ -11,10 +11,10 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use ringlog::client::{Admin, ClientOptions, ConfigEdit, ConfigTarget};
-use ringlog_base::batch::Producer;
-use ringlog_base::types::ErrorCode;
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, Simulation};
+use ringlog_protocol::batch::Producer;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::directories::{TWO, delete_before, partitions_in, world};
 use crate::frames::{Frames, scrape, start_broker};

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::ErrorCode;
-use ringlog_runtime::io::sim::{DiskFault, MachineId, Simulation};
-use ringlog_runtime::io::{Reactor, Task};
+use ringlog_io::sim::{DiskFault, MachineId, Simulation};
+use ringlog_io::{Reactor, Task};
+use ringlog_protocol::types::ErrorCode;
 
 use crate::directories::{TWO, partitions_in, world};
 use crate::frames::{scrape, start_broker};

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ringlog_base::types::ErrorCode;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::types::ErrorCode;
 
 use crate::frames::{launch, scrape, start_broker};
 use crate::stages::{Client, PRODUCE_VERSION};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use ringlog_runtime::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
+use ringlog_io::sim::{DiskFault, MachineId, SimOptions, Simulation};
 
 use crate::frames::{Frames, start_broker};
 use crate::stages::Client;

@@ -11,9 +11,9 @@ use kafka_protocol::messages::alter_replica_log_dirs_request::{
 };
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use ringlog_base::batch::{BatchIter, CrcCheck};
-use ringlog_base::types::{ErrorCode, TopicId};
-use ringlog_runtime::io::sim::{DiskFault, MachineId, ProcessId, Simulation};
+use ringlog_io::sim::{DiskFault, MachineId, ProcessId, Simulation};
+use ringlog_protocol::batch::{BatchIter, CrcCheck};
+use ringlog_protocol::types::{ErrorCode, TopicId};
 
 use crate::directories::{TWO, world};
 use crate::frames::{Frames, launch};

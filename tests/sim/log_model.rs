@@ -9,8 +9,8 @@ mod regular;
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringlog_runtime::io::sim::{FaultPlan, MachineId, ProcessId, Random, SimOptions, Simulation};
-use ringlog_simulator::sim::Tally;
+use ringlog_io::sim::{FaultPlan, MachineId, ProcessId, Random, SimOptions, Simulation};
+use ringlog_simulator::Tally;
 use ringlog_storage::log::{BrokenRule, CoveragePoint, LogDirectory, LogError};
 use ringlog_storage::log::{Journals, SpaceBudget};
 

@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use ringlog::client::{Admin, Client, ClientOptions, NewTopic};
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{DiskFault, MachineId, SimOptions, Simulation};
 
 use crate::frames::{Frames, start_broker, try_start_broker};
 

@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog::client::{Admin, Client as Connection, ClientOptions};
-use ringlog_base::types::ErrorCode;
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::types::ErrorCode;
 
 use crate::directories::partitions_in;
 use crate::frames::start_broker;

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE};
-use ringlog_base::types::{TopicId, TopicPartition};
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_protocol::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE};
+use ringlog_protocol::types::{TopicId, TopicPartition};
 use ringlog_storage::log::{
     BatchToAppend, DirectoryOptions, Log, LogConfig, LogDirectory, LogError, OpenLog, TailBudget,
 };

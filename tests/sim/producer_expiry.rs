@@ -10,10 +10,10 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use ringlog::client::{Admin, Client, ClientOptions, ConfigEdit, ConfigTarget, NewTopic};
-use ringlog_base::batch::{BatchBuilder, BatchOptions, Producer};
-use ringlog_base::types::{ErrorCode, Timestamp};
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Producer};
+use ringlog_protocol::types::{ErrorCode, Timestamp};
 
 use crate::frames::{Frames, scrape, simulate, start_broker};
 

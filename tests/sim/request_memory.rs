@@ -13,10 +13,10 @@ use kafka_protocol::messages::{
     MetadataRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use ringlog_base::protocol::FRAME_PREFIX_SIZE;
-use ringlog_base::types::ErrorCode;
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::FRAME_PREFIX_SIZE;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::frames::{Frames, scrape, start_broker};
 use crate::stages::{Client, FETCH_VERSION, PRODUCE_VERSION};

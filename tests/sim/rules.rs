@@ -3,7 +3,7 @@
 
 use std::panic::catch_unwind;
 
-use ringlog_runtime::io::sim::FaultPlan;
+use ringlog_io::sim::FaultPlan;
 use ringlog_storage::log::BrokenRule;
 
 use crate::break_flags::chosen;

@@ -1,6 +1,6 @@
 //! The seeds and sizes that the environment asks for, and samples of seeds.
 
-use ringlog_simulator::sim::Tally;
+use ringlog_simulator::Tally;
 
 /// The further seeds that a sample may need for its events.
 const EXTRA_COUNT_MAX: usize = 100;

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ringlog_base::types::ErrorCode;
-use ringlog_runtime::io::StopSignal;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::StopSignal;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::types::ErrorCode;
 
 use crate::frames::{start_broker, try_start_broker};
 use crate::stages::Client;

@@ -12,12 +12,12 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, FetchRequest, MetadataRequest, ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use ringlog_base::batch::{BatchBuilder, BatchOptions, NO_TIMESTAMP, Producer};
-use ringlog_base::protocol::{from_uuid, to_uuid};
-use ringlog_base::types::{ErrorCode, ShardId, TopicId};
-use ringlog_machines::metadata::owner_shard;
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{DiskFault, MachineId, SimOptions, Simulation};
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, NO_TIMESTAMP, Producer};
+use ringlog_protocol::types::{ErrorCode, ShardId, TopicId};
+use ringlog_protocol::{from_uuid, to_uuid};
+use ringlog_state::metadata::owner_shard;
 
 use crate::frames::{Frames, scrape, start_broker};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
 
 use crate::frames::{Frames, Started, launch};
 use crate::stages::Client;

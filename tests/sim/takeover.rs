@@ -10,9 +10,9 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{ListOffsetsRequest, MetadataRequest};
 use ringlog_broker::server::{BrokerPlan, run_shard};
 use ringlog_broker::shard::ShardError;
-use ringlog_runtime::io::StopSignal;
-use ringlog_runtime::io::sim::{DiskFault, MachineId, ProcessId, SimOptions, Simulation};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::StopSignal;
+use ringlog_io::sim::{DiskFault, MachineId, ProcessId, SimOptions, Simulation};
 
 use crate::frames::{Frames, start_broker};
 

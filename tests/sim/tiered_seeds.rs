@@ -1,6 +1,6 @@
 //! Seeds with tiered topics on a faulty store. `tests/long/sim --tiered` runs more.
 
-use ringlog_simulator::sim::{
+use ringlog_simulator::{
     ClusterOptions, Outcome, SeedOptions, Tally, run_cluster_seed, run_seed,
     run_store_operator_seed, run_transaction_seed,
 };

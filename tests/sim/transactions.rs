@@ -1,6 +1,6 @@
 //! A sample of the seeds with transactions. `tests/long/sim` runs more.
 
-use ringlog_simulator::sim::{
+use ringlog_simulator::{
     ClusterOptions, Outcome, SeedOptions, Tally, run_cluster_seed, run_transaction_seed,
 };
 

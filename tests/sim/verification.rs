@@ -11,9 +11,9 @@ use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DeleteTopicsRequest, 
 use kafka_protocol::protocol::StrBytes;
 use ringlog_broker::server::{BrokerPlan, run_shard};
 use ringlog_broker::shard::RandomMoves;
-use ringlog_runtime::io::StopSignal;
-use ringlog_runtime::io::sim::{DiskFault, MachineId, ProcessId, Simulation};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::StopSignal;
+use ringlog_io::sim::{DiskFault, MachineId, ProcessId, Simulation};
 
 use crate::directories::{TWO, partitions_in, world};
 use crate::frames::{Frames, scrape};

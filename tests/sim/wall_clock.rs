@@ -11,11 +11,11 @@ use ringlog::client::{
     Admin, Client, ClientOptions, FetchOptions, Fetcher, NewTopic, OffsetSpec, Producer,
     ProducerOptions, ProducerRecord, StartOffset, TopicProducer,
 };
-use ringlog_base::batch::Decompressor;
-use ringlog_base::protocol::to_uuid;
-use ringlog_base::types::{Offset, Timestamp, TopicId};
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::MachineId;
+use ringlog_io::Reactor;
+use ringlog_io::sim::MachineId;
+use ringlog_protocol::batch::Decompressor;
+use ringlog_protocol::to_uuid;
+use ringlog_protocol::types::{Offset, Timestamp, TopicId};
 
 use crate::frames::{Frames, simulate};
 

@@ -6,33 +6,26 @@ use super::Finding;
 use super::map::LAYERS;
 use super::source::Source;
 
-fn floor(module: &str) -> Option<u8> {
-    let row = LAYERS
-        .iter()
-        .find(|it| it.0.rsplit('/').next() == Some(module));
-    row.map(|it| it.1)
-}
-
-/// The module of a file in `src/CRATE/MODULE/`.
-fn module(path: &str) -> Option<&str> {
-    let (_, in_crate) = path.strip_prefix("src/")?.split_once('/')?;
-    Some(in_crate.split_once('/')?.0)
+/// Returns the map's row for a top module of a crate: its own, or else that of the crate.
+fn layer(crate_folder: &str, module: &str) -> Option<(&'static str, u8)> {
+    let row = |name: &str| LAYERS.iter().copied().find(|it| it.0 == name);
+    row(&format!("{crate_folder}/{module}")).or_else(|| row(crate_folder))
 }
 
 /// Imports of one file.
 pub(super) fn check(source: &Source) -> Vec<Finding> {
-    let Some(own) = module(&source.path) else {
-        return root_imports(source);
+    let mut findings = root_imports(source);
+    let ["src", own_crate, module, ..] = Vec::from_iter(source.path.split('/'))[..] else {
+        return findings;
     };
-    let Some(own_floor) = floor(own) else {
-        return Vec::new();
+    let Some((own, own_floor)) = layer(own_crate, module) else {
+        return findings;
     };
-    let mut findings = Vec::new();
     for path in source.paths() {
-        let Some(other) = top_module(&source.path, &path.segments) else {
-            continue;
-        };
-        let Some(other_floor) = floor(other) else {
+        let named = path.segments[0].strip_prefix("ringlog_");
+        let other_crate = named.map_or(own_crate.to_owned(), |it| it.replace('_', "-"));
+        let module = top_module(&source.path, &path.segments);
+        let Some((other, other_floor)) = module.and_then(|it| layer(&other_crate, it)) else {
             continue;
         };
         let for_test = source.is_test(path.position) && other == "io";
@@ -187,7 +180,9 @@ pub(super) fn top_module<'a>(file: &str, segments: &[&'a str]) -> Option<&'a str
         .take_while(|segment| **segment == "super")
         .count();
     let parts = file.split('/').skip(2);
-    let depth = parts.filter(|part| *part != "mod.rs").count();
+    let depth = parts
+        .filter(|part| !["mod.rs", "lib.rs"].contains(part))
+        .count();
     if supers > 0 && supers >= depth {
         segments.get(supers).copied()
     } else {

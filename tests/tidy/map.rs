@@ -7,7 +7,7 @@ use super::Finding;
 pub(super) const PATH: &str = "docs/architecture.md";
 const TEXT: &str = include_str!("../../docs/architecture.md");
 
-/// Each `crate/module`, and its layer.
+/// Each `crate` or `crate/module`, and its layer. A module without a row belongs to its crate.
 pub(super) static LAYERS: LazyLock<Vec<(&str, u8)>> = LazyLock::new(|| {
     let rows = rows("| Module | Layer |");
     Vec::from_iter(rows.map(|it| (names(it[0])[0], it[1].parse().expect("a layer is a number"))))
@@ -33,7 +33,11 @@ fn names(cell: &str) -> Vec<&str> {
 /// Compares the map with the modules that exist.
 pub(super) fn check(modules: &[&str]) -> Vec<Finding> {
     let mapped = Vec::from_iter(LAYERS.iter().map(|it| it.0));
-    let missing = modules.iter().filter(|it| !mapped.contains(it));
+    let is_mapped = |module: &str| match module.split_once('/') {
+        Some((crate_folder, _)) => mapped.contains(&module) || mapped.contains(&crate_folder),
+        None => mapped.iter().any(|it| it.split('/').next() == Some(module)),
+    };
+    let missing = modules.iter().filter(|it| !is_mapped(it));
     let stale = mapped.iter().filter(|it| !modules.contains(it));
     let missing = missing.map(|it| format!("src/{it} is not in the map; add its row"));
     let stale = stale.map(|it| format!("src/{it} does not exist; remove its row"));
@@ -49,12 +53,13 @@ pub(super) fn check(modules: &[&str]) -> Vec<Finding> {
 fn a_module_that_moves_to_another_crate_needs_a_new_row() {
     let mut modules = Vec::from_iter(LAYERS.iter().map(|it| it.0));
     assert_eq!(check(&modules), []);
-    modules[0] = "storage/types";
+    let types = modules.iter_mut().find(|it| **it == "protocol/types");
+    *types.unwrap() = "storage/types";
     assert_eq!(
         Vec::from_iter(check(&modules).into_iter().map(|it| it.text)),
         [
             "src/storage/types is not in the map; add its row",
-            "src/base/types does not exist; remove its row"
+            "src/protocol/types does not exist; remove its row"
         ]
     );
 }

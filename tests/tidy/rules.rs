@@ -25,10 +25,10 @@ const REPLACED_TYPES: &[(&str, &str, &str)] = &[
 
 /// The files that offer `ErrorCode` to programs.
 const ERROR_CODE_FILES: &[&str] = &[
-    "src/base/batch/error.rs",
-    "src/base/types/error_code.rs",
+    "src/protocol/batch/error.rs",
+    "src/protocol/types/error_code.rs",
     "src/client/lib.rs",
-    "src/clients/client/error.rs",
+    "src/client/error.rs",
 ];
 
 pub(super) fn check(source: &Source) -> Vec<Finding> {
@@ -236,13 +236,15 @@ fn mod_rs(source: &Source, findings: &mut Vec<Finding>) {
 /// of key stores, which never runs on a shard.
 fn fence(source: &Source, findings: &mut Vec<Finding>) {
     let outside = [
-        "src/runtime/io/",
-        "src/commands/cli/",
-        "src/launcher/cli/",
+        "src/io/",
+        "src/cli/",
+        "src/node-cli/",
         "src/main.rs",
-        "src/settings/security/files.rs",
+        "src/config/security/files.rs",
     ];
-    if outside.iter().any(|prefix| source.path.starts_with(prefix)) {
+    if outside.iter().any(|prefix| source.path.starts_with(prefix))
+        && !source.path.starts_with("src/io/http/")
+    {
         return;
     }
     for path in source.paths() {
@@ -255,7 +257,7 @@ fn fence(source: &Source, findings: &mut Vec<Finding>) {
             "files belong to io/; use its Disk"
         } else if path.ends_with(&["Instant", "now"]) || path.ends_with(&["SystemTime", "now"]) {
             "time comes in as an argument, or from io/'s Clock"
-        } else if is_std_hash(&path.segments) && !source.path.starts_with("src/base/types/") {
+        } else if is_std_hash(&path.segments) && !source.path.starts_with("src/protocol/types/") {
             "its order is random; use BTreeMap or BTreeSet, or a hasher without a seed"
         } else {
             continue;
@@ -299,11 +301,11 @@ fn is_std_hash(segments: &[&str]) -> bool {
 
 /// `io/uring` is the only one who names glommio.
 fn reactor_name(source: &Source, findings: &mut Vec<Finding>) {
-    if source.path.starts_with("src/runtime/io/uring") {
+    if source.path.starts_with("src/io/uring") {
         return;
     }
     if let Some(token) = source.tokens().iter().find(|token| token.text == "glommio") {
-        let text = "only src/runtime/io/uring names glommio; use `io`".to_owned();
+        let text = "only src/io/uring names glommio; use `io`".to_owned();
         report(source, source.line(token.position), text, findings);
     }
 }
@@ -311,10 +313,10 @@ fn reactor_name(source: &Source, findings: &mut Vec<Finding>) {
 /// Nobody outside `io/` asks which side it runs on; a program and a test choose one.
 fn sides(source: &Source, findings: &mut Vec<Finding>) {
     let may_choose = [
-        "src/runtime/io/",
-        "src/simulator/sim/",
-        "src/commands/cli/",
-        "src/launcher/cli/",
+        "src/io/",
+        "src/simulator/",
+        "src/cli/",
+        "src/node-cli/",
         "src/main.rs",
         // It only re-exports.
         "src/client/lib.rs",
@@ -328,7 +330,7 @@ fn sides(source: &Source, findings: &mut Vec<Finding>) {
     for path in source.paths() {
         let named = ["uring", "sim"]
             .into_iter()
-            .find(|side| path.segments[1..].starts_with(&["io", side]));
+            .find(|side| path.starts_with(&["ringlog_io", side]));
         if let Some(side) = named
             && !source.is_test(path.position)
         {

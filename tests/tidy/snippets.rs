@@ -25,25 +25,36 @@ fn green(path: &str, text: &str) {
 #[test]
 fn imports_lead_down() {
     let red_imports = [
-        ("src/storage/log/a.rs", "//! x\nuse crate::shard::A;\n"),
-        ("src/storage/log/a.rs", "//! x\nuse crate::client::A;\n"),
         (
             "src/storage/log/a.rs",
-            "//! x\nuse crate::{types::B, partition::A};\n",
+            "//! x\nuse ringlog_broker::shard::A;\n",
         ),
         (
             "src/storage/log/a.rs",
+            "//! x\nuse ringlog_client::client::A;\n",
+        ),
+        (
+            "src/storage/log/a.rs",
+            "//! x\nuse crate::{log::B, inspect::A};\n",
+        ),
+        (
+            "src/broker/shard/a.rs",
             "//! x\nfn f(a: crate::server::A) {}\n",
         ),
         (
             "src/storage/log/a/b.rs",
-            "//! x\nuse super::super::super::cli::run;\n",
+            "//! x\nuse super::super::super::inspect::run;\n",
         ),
-        ("src/storage/log/mod.rs", "//! x\nuse super::cli::run;\n"),
         (
-            "src/base/types/a.rs",
-            "//! x\n#[cfg(test)]\nmod tests { use crate::log::A; }\n",
+            "src/storage/log/mod.rs",
+            "//! x\nuse super::inspect::run;\n",
         ),
+        (
+            "src/protocol/types/a.rs",
+            "//! x\n#[cfg(test)]\nmod tests { use crate::Api; }\n",
+        ),
+        ("src/config/a.rs", "//! x\nuse super::security::A;\n"),
+        ("src/log-state/a.rs", "//! x\nuse ringlog_node_cli::A;\n"),
     ];
     for (path, text) in red_imports {
         let line = if text.contains("cfg(test)") { 3 } else { 2 };
@@ -51,39 +62,36 @@ fn imports_lead_down() {
     }
     green(
         "src/storage/log/a.rs",
-        "//! x\nuse crate::{io::{Disk, File}, types::Offset, log::b::C};\n",
+        "//! x\nuse ringlog_io::{Disk, File};\nuse crate::log::b::C;\n",
     );
+    green("src/storage/log/a.rs", "//! x\nuse super::inspect;\n");
     green(
         "src/storage/log/a.rs",
-        "//! x\nuse super::cli;\nuse super::super::batch::View;\n",
+        "//! crate::inspect\n// crate::inspect\nconst A: &str = \"crate::inspect\";\n",
     );
     green(
-        "src/storage/log/a.rs",
-        "//! crate::server\n// crate::server\nconst A: &str = \"crate::server\";\n",
+        "src/protocol/batch/a.rs",
+        "//! x\n#[cfg(test)]\nmod tests { use ringlog_io::sim::Simulation; }\n",
     );
     green(
-        "src/base/batch/a.rs",
-        "//! x\n#[cfg(test)]\nmod tests { use crate::io::sim::Simulation; }\n",
+        "src/protocol/batch/a/tests.rs",
+        "use ringlog_io::sim::Simulation;\n",
     );
     green(
-        "src/base/batch/a/tests.rs",
-        "use crate::io::sim::Simulation;\n",
+        "src/cli/a.rs",
+        "//! x\nuse ringlog_broker::server::Server;\n",
     );
-    green(
-        "src/commands/cli/a.rs",
-        "//! x\nuse crate::server::Server;\n",
-    );
-    green("src/main.rs", "//! x\nuse crate::cli::run;\n");
+    green("src/main.rs", "//! x\nuse ringlog_cli::run;\n");
 }
 
 #[test]
 fn imports_name_their_crate() {
-    let text = "//! x\nuse ringlog_base::types;\n";
+    let text = "//! x\nuse ringlog_protocol::types;\n";
     red("src/storage/lib.rs", text, 2, "in the files that use them");
     green("src/storage/log/a.rs", text);
     red(
         "src/storage/log/a.rs",
-        "//! x\nuse ringlog_runtime::http;\n",
+        "//! x\nuse ringlog_io::http;\n",
         2,
         "lower floors only",
     );
@@ -172,7 +180,7 @@ fn mod_rs_is_a_map() {
         "move the code",
     );
     red(
-        "src/base/lib.rs",
+        "src/protocol/lib.rs",
         "//! x\npub const A: u8 = 1;\n",
         2,
         "move the code",
@@ -213,9 +221,9 @@ fn the_fence_holds() {
     for (code, says) in breaches {
         let text = format!("//! x\n{code}\n");
         red("src/storage/log/a.rs", &text, 2, says);
-        red("src/base/batch/a.rs", &text, 2, says);
-        green("src/runtime/io/uring/a.rs", &text);
-        green("src/commands/cli/a.rs", &text);
+        red("src/protocol/batch/a.rs", &text, 2, says);
+        green("src/io/uring/a.rs", &text);
+        green("src/cli/a.rs", &text);
         green("src/main.rs", &text);
         green("src/storage/log/a/tests.rs", &text);
         green("tests/it/a.rs", &text);
@@ -225,36 +233,36 @@ fn the_fence_holds() {
         "//! x\nuse std::time::{Duration, Instant};\nfn f(select: A) {}\n",
     );
     green(
-        "src/base/types/hash.rs",
+        "src/protocol/types/hash.rs",
         "//! x\nuse std::collections::HashMap;\n",
     );
     red(
         "src/storage/log/a.rs",
         "//! x\nuse glommio::io::DmaFile;\n",
         2,
-        "only src/runtime/io/uring",
+        "only src/io/uring",
     );
     red(
         "bench/src/a.rs",
         "use glommio::spawn_local;\n",
         1,
-        "only src/runtime/io/uring",
+        "only src/io/uring",
     );
     red(
-        "src/runtime/io/sim/a.rs",
+        "src/io/sim/a.rs",
         "//! x\nuse glommio::io::DmaFile;\n",
         2,
-        "only src/runtime/io/uring",
+        "only src/io/uring",
     );
     red(
         "src/storage/log/a.rs",
-        "//! x\nuse ringlog_runtime::io::sim::Disk;\n",
+        "//! x\nuse ringlog_io::sim::Disk;\n",
         2,
         "both sides",
     );
     red(
         "src/broker/server/a.rs",
-        "//! x\nuse crate::io::{uring::Ring, Net};\n",
+        "//! x\nuse ringlog_io::{uring::Ring, Net};\n",
         2,
         "both sides",
     );
@@ -326,7 +334,7 @@ fn the_product_uses_only_the_complete_error_codes() {
         ] {
             red(path, &text, 2, "use `KafkaErrorCode`");
         }
-        green("src/base/batch/error.rs", &text);
+        green("src/protocol/batch/error.rs", &text);
         green("tests/it/a.rs", &text);
     }
     green("monitor/src/a.rs", "use rusqlite::ErrorCode;\n");

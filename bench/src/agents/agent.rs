@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use ringlog_client::client::ClientProperties;
-use ringlog_launcher::cli::{PropertyArgs, escape_control};
+use ringlog_node_cli::{PropertyArgs, escape_control};
 
 use super::link::{Link, Secret, with_port};
 use super::messages::{Hello, Job, LOAD_REVISION, Order, Outcome, Reply, Status};
@@ -54,7 +54,7 @@ pub(crate) fn run(args: &AgentArgs) -> Result<()> {
         properties: args.properties.load(&[])?,
         permit: Mutex::new(()),
     });
-    ringlog_runtime::io::preflight_client()?;
+    ringlog_io::preflight_client()?;
     let address = with_port(&args.listen);
     let listener =
         TcpListener::bind(&address).with_context(|| format!("cannot listen on {address}"))?;
@@ -83,7 +83,7 @@ impl Agent {
         let mut link = Link::to_driver(stream, &self.secret)?;
         let permit = self.acquire();
         link.send(&Hello {
-            cpu_count: ringlog_runtime::io::available_cpus().len(),
+            cpu_count: ringlog_io::available_cpus().len(),
             is_busy: permit.is_none(),
             load_revision: LOAD_REVISION,
         })?;

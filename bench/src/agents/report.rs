@@ -2,8 +2,8 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_launcher::cli::html::{Page, Table};
-use ringlog_launcher::cli::units::{duration, thousands};
+use ringlog_node_cli::html::{Page, Table};
+use ringlog_node_cli::units::{duration, thousands};
 
 use crate::measurement::latency_log::LatencySummary;
 

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use ringlog_launcher::cli::units::binary_size;
+use ringlog_node_cli::units::binary_size;
 
 pub(crate) fn read(path: &Path, size_max: u64) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Parser, Subcommand};
-use ringlog_launcher::cli::{ManArgs, parse_arguments};
+use ringlog_node_cli::{ManArgs, parse_arguments};
 
 use super::compare::{ClientArgs, CompareArgs};
 use super::groups::GroupsArgs;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ringlog_base::batch::Decompressor;
-use ringlog_base::protocol::Api;
 use ringlog_client::client::{
     Client, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher, OffsetReset,
     StartOffset,
 };
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_protocol::Api;
+use ringlog_protocol::batch::Decompressor;
 
 use crate::base::interrupt::Interrupt;
 use crate::clients::{self, Part, bounds, failed};

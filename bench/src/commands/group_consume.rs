@@ -5,9 +5,9 @@ use std::sync::{Mutex, OnceLock};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog_base::types::TopicPartition;
 use ringlog_client::client::{Client, ClientRole, Consumer, ConsumerRecord};
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_protocol::types::TopicPartition;
 
 use crate::clients::{self, bounds};
 use crate::commands::consume::ReaderPlan;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use ringlog_base::batch::Decompressor;
-use ringlog_base::protocol::Api;
 use ringlog_client::client::{
     Acks, ClientProperties, ClientRole, FetchOptions, Fetcher, ProducerOptions, ProducerRecord,
     StartOffset,
 };
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_protocol::Api;
+use ringlog_protocol::batch::Decompressor;
 
 use crate::base::interrupt::Interrupt;
 use crate::base::progress::Phase;

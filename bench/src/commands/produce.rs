@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog_base::protocol::Api;
 use ringlog_client::client::{Acks, ClientProperties};
-use ringlog_launcher::cli::units::{binary_size, plural};
+use ringlog_node_cli::units::{binary_size, plural};
+use ringlog_protocol::Api;
 
 use self::loaded::{Clients, Loaded};
 use self::summary::settings;
@@ -691,7 +691,7 @@ mod tests {
     #[test]
     fn a_large_machine_gives_the_broker_and_the_clients_their_own_cpus() {
         // Eight cores, of which the broker's six are all the same real CPU.
-        let cpus = ringlog_runtime::io::available_cpus();
+        let cpus = ringlog_io::available_cpus();
         let (first, last) = (cpus[0], cpus[cpus.len() - 1]);
         let machine = Machine {
             cores: [vec![vec![first]; 6], vec![vec![last]; 2]].concat(),
@@ -712,6 +712,6 @@ mod tests {
         assert_eq!(report.settings.producers, 2);
         let verified = report.verified.unwrap();
         assert_eq!((verified.rate.records, verified.faults.count()), (101, 0));
-        assert_eq!(ringlog_runtime::io::available_cpus(), cpus);
+        assert_eq!(ringlog_io::available_cpus(), cpus);
     }
 }

@@ -5,12 +5,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ringlog_base::types::TopicPartition;
 use ringlog_client::client::{
     AcknowledgementMode, Admin, Client, ClientRole, ConfigEdit, ShareConsumer,
     ShareConsumerOptions, ShareRecord,
 };
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_protocol::types::TopicPartition;
 
 use crate::clients;
 use crate::clients::{Part, bounds};

@@ -53,10 +53,10 @@ pub(crate) struct HostFacts {
 
 /// Reads the facts; `directory` is where the run writes.
 pub(crate) fn facts(directory: Option<&Path>) -> HostFacts {
-    let io_driver = ringlog_runtime::io::preflight().map_or("epoll", |()| "io_uring");
+    let io_driver = ringlog_io::preflight().map_or("epoll", |()| "io_uring");
     HostFacts {
         cpu_model: field("/proc/cpuinfo", "model name").unwrap_or_else(|| "unknown".to_owned()),
-        core_count: ringlog_runtime::io::available_cpus().len(),
+        core_count: ringlog_io::available_cpus().len(),
         kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
         memory_bytes: memory_bytes("MemTotal"),
         file_system: directory.and_then(file_system),

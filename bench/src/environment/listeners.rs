@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use ringlog_broker::profile::{BrokerListener, ProfileClient, find_listeners};
 use ringlog_client::client::{Admin, ClientProperties, ClientRole};
-use ringlog_launcher::cli::escape_control;
+use ringlog_node_cli::escape_control;
 
 use crate::clients;
 

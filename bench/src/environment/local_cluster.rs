@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use ringlog_client::client::ClientProperties;
-use ringlog_launcher::cli::{LocalCluster, LocalOptions, convert_durations};
+use ringlog_node_cli::{LocalCluster, LocalOptions, convert_durations};
 
 use crate::base::interrupt::Interrupt;
 use crate::base::progress::Phase;

@@ -20,7 +20,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn detect() -> Machine {
-        let cpus = ringlog_runtime::io::available_cpus();
+        let cpus = ringlog_io::available_cpus();
         let mask = sched_getaffinity(THIS_THREAD).unwrap_or_else(|_| CpuSet::new());
         let allowed = (0..CpuSet::count()).filter(|cpu| mask.is_set(*cpu) == Ok(true));
         let mut by_siblings = BTreeMap::<String, Vec<usize>>::new();
@@ -75,7 +75,7 @@ pub(crate) fn cpu_list(cpus: &[usize]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ringlog_runtime::io::available_cpus;
+    use ringlog_io::available_cpus;
 
     use super::*;
 

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result, ensure};
-use ringlog_base::metrics::Snapshot;
 use ringlog_broker::server::Broker;
 use ringlog_client::client::ClientProperties;
-use ringlog_launcher::cli::escape_control;
-use ringlog_runtime::io::{StopSignal, available_cpus};
-use ringlog_settings::config::{self, BrokerConfig};
+use ringlog_config::{self as config, BrokerConfig};
+use ringlog_io::{StopSignal, available_cpus};
+use ringlog_node_cli::escape_control;
+use ringlog_protocol::metrics::Snapshot;
 
 use crate::environment::host::{self, BrokerCpu, HostFacts};
 use crate::environment::listeners::{self, Listeners};

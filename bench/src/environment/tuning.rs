@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use ringlog_launcher::cli::{LocalCluster, escape_control};
+use ringlog_node_cli::{LocalCluster, escape_control};
 use serde::{Deserialize, Serialize};
 
 use crate::options::AckClass;

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-pub(crate) use ringlog_launcher::cli::disk_probe::APPEND_SIZE;
-use ringlog_launcher::cli::disk_probe::{self, AppendLimits, AppendTotals};
-use ringlog_runtime::io::{File, Reactor, StopSignal};
+use ringlog_io::{File, Reactor, StopSignal};
+pub(crate) use ringlog_node_cli::disk_probe::APPEND_SIZE;
+use ringlog_node_cli::disk_probe::{self, AppendLimits, AppendTotals};
 
 use crate::clients;
 use crate::options::AckClass;

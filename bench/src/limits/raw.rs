@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
-use ringlog_launcher::cli::disk_probe::{filled, open};
-use ringlog_runtime::io::{File, IoClass, Reactor};
+use ringlog_io::{File, IoClass, Reactor};
+use ringlog_node_cli::disk_probe::{filled, open};
 
 use crate::clients;
 use crate::measurement::latency_log::{LatencyLog, LatencySummary};

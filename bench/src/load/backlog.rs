@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use ringlog_launcher::cli::units::thousands;
+use ringlog_node_cli::units::thousands;
 
 use crate::options::ProduceArgs;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use ringlog_runtime::io::{Notify, Reactor, Shards, available_cpus};
+use ringlog_io::{Notify, Reactor, Shards, available_cpus};
 
 use crate::clients;
 use crate::load::POLL_INTERVAL;

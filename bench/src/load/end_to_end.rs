@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use ringlog_base::types::{Monotonic, TopicPartition};
 use ringlog_client::client::{
     Client, ClientProperties, ClientRole, CommittedOffset, Consumer, ConsumerRecord,
 };
-use ringlog_launcher::cli::units::{duration, thousands};
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_node_cli::units::{duration, thousands};
+use ringlog_protocol::types::{Monotonic, TopicPartition};
 
 use crate::clients;
 use crate::load::membership::{self, Membership, POLL_TIMEOUT};

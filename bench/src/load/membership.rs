@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use ringlog_base::types::TopicPartition;
 use ringlog_client::client::{
     AutoOffsetReset, Client, ClientProperties, Consumer, ConsumerOptions, ListenerResult,
     RebalanceListener,
 };
+use ringlog_protocol::types::TopicPartition;
 
 use super::LoadState;
 

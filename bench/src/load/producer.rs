@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use ringlog_base::batch::HEADER_SIZE;
-use ringlog_base::types::{Monotonic, Timestamp};
 use ringlog_client::client::{
     BatchReport, Client, ClientProperties, ClientRole, Producer, ProducerOptions, ProducerRecord,
     TopicProducer, partition_for_key,
 };
-use ringlog_runtime::io::{Notify, Reactor};
+use ringlog_io::{Notify, Reactor};
+use ringlog_protocol::batch::HEADER_SIZE;
+use ringlog_protocol::types::{Monotonic, Timestamp};
 
 use self::topics::TopicProduced;
 use crate::clients::{self, failed};

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ringlog_client::client::{Client, ClientRole};
-use ringlog_launcher::cli::units::binary_size;
-use ringlog_runtime::io::{Reactor, Shards};
+use ringlog_io::{Reactor, Shards};
+use ringlog_node_cli::units::binary_size;
 
 use crate::clients::{self, bounds};
 use crate::environment::host;

@@ -8,7 +8,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_launcher::cli::units::binary_size;
+use ringlog_node_cli::units::binary_size;
 
 use crate::environment::machine::{Machine, cpu_list};
 use crate::measurement::nodes::Capacity;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ringlog_base::types::Monotonic;
 use ringlog_client::client::Producer;
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_protocol::types::Monotonic;
 
 use crate::load::LoadState;
 use crate::measurement::latency_log::{LatencyLog, LatencySummary};

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_base::metrics::{Counter, Snapshot};
+use ringlog_protocol::metrics::{Counter, Snapshot};
 
 /// Bytes of batches by path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]

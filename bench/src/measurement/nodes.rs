@@ -6,8 +6,8 @@ use std::fmt::{self, Display, Formatter};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use ringlog_launcher::cli::escape_control;
-use ringlog_launcher::cli::units::{binary_size, plural};
+use ringlog_node_cli::escape_control;
+use ringlog_node_cli::units::{binary_size, plural};
 
 use crate::environment::target::Target;
 use crate::measurement::counts::scrape;

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use ringlog_base::protocol::Api;
 use ringlog_broker::profile::{
     ApiProfile, Followers, Gauges, Profile, ProfileClient, ProfileError, SlowRequest, StageTime,
     Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, degradation_warning,
 };
 use ringlog_broker::server::Broker;
-use ringlog_launcher::cli::units::{duration, thousands};
-use ringlog_launcher::cli::{prepare_sampling, wait_for_stacks};
+use ringlog_node_cli::units::{duration, thousands};
+use ringlog_node_cli::{prepare_sampling, wait_for_stacks};
+use ringlog_protocol::Api;
 
 use crate::environment::listeners::failure;
 use crate::environment::target::Target;

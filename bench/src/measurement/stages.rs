@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_base::metrics::{HistogramSnapshot, Snapshot, Stage};
-use ringlog_base::protocol::Api;
-use ringlog_launcher::cli::units::duration;
+use ringlog_node_cli::units::duration;
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::{HistogramSnapshot, Snapshot, Stage};
 
 use crate::measurement::latency_log::percentile_curve;
 

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_launcher::cli::units::thousands;
+use ringlog_node_cli::units::thousands;
 use serde::Serialize;
 
 /// The median and the range of some values.

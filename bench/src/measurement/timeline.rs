@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use ringlog_launcher::cli::units::duration;
+use ringlog_node_cli::units::duration;
 
 use crate::measurement::latency_log::LatencyLog;
 

@@ -1,7 +1,7 @@
 //! Finds the properties and options that a run accepts but does not apply.
 
 use ringlog_client::client::{AutoOffsetReset, ClientProperties, ConsumerOptions, GroupProtocol};
-use ringlog_launcher::cli::escape_control;
+use ringlog_node_cli::escape_control;
 
 use super::{BrokerArgs, load_config};
 

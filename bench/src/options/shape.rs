@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Result;
-use ringlog_launcher::cli::escape_control;
+use ringlog_node_cli::escape_control;
 
 use crate::base::input_file;
 use crate::shape::format;

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use clap::Args;
 use ringlog_client::client::{ClientProperties, ConsumerOptions};
-use ringlog_launcher::cli::convert_durations;
+use ringlog_node_cli::convert_durations;
 
 use super::AckClass;
 use super::workload::DriverFile;

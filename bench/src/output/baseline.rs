@@ -6,7 +6,7 @@ use std::fmt::{self, Display, Formatter};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog_launcher::cli::units::number;
+use ringlog_node_cli::units::number;
 use serde::Serialize;
 use serde_json::Value;
 

@@ -4,8 +4,8 @@
 //! no more than where most of the time goes.
 
 use ringlog_broker::profile::{Cause, Limit, Verdict};
-use ringlog_launcher::cli::escape_control;
-use ringlog_launcher::cli::units::duration;
+use ringlog_node_cli::escape_control;
+use ringlog_node_cli::units::duration;
 
 use crate::measurement::profiler::BrokerProfile;
 use crate::output::report::ProduceReport;

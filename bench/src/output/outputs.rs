@@ -4,8 +4,8 @@ use std::fmt::Display;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog_launcher::cli::draw_flame_graph;
-use ringlog_launcher::cli::html::Page;
+use ringlog_node_cli::draw_flame_graph;
+use ringlog_node_cli::html::Page;
 
 use crate::measurement::latencies::Latencies;
 use crate::options::FormatArgs;

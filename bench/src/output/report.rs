@@ -11,8 +11,8 @@ use std::fmt::{self, Display, Formatter, Write as _};
 
 use anyhow::Result;
 use ringlog_broker::profile::{Gauges, Limit};
-use ringlog_launcher::cli::escape_control;
-use ringlog_launcher::cli::units::{compact, duration, thousands};
+use ringlog_node_cli::escape_control;
+use ringlog_node_cli::units::{compact, duration, thousands};
 
 use self::shape::{ShapeReport, ShapeSettings};
 use self::trial::Trial;

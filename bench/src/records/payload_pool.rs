@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use ringlog_launcher::cli::units::binary_size;
+use ringlog_node_cli::units::binary_size;
 
 use crate::base::input_file;
 use crate::records::payload::{head_size, next_random};

@@ -5,7 +5,7 @@
 
 use std::sync::LazyLock;
 
-use ringlog_base::batch::{BatchBuilder, BatchOptions, Codec, Header};
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Codec, Header};
 
 use crate::records::payload::{self, PayloadHeader, next_random};
 use crate::shape::model::{BatchClass, Flow};

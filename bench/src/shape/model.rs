@@ -2,7 +2,7 @@
 //!
 //! **Invariant:** a shape holds no key, value, header, producer ID, address or date.
 
-use ringlog_base::batch::Codec;
+use ringlog_protocol::batch::Codec;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -194,7 +194,7 @@ impl Flow {
 }
 
 mod codec_name {
-    use ringlog_base::batch::Codec;
+    use ringlog_protocol::batch::Codec;
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 

@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use anyhow::{Result, ensure};
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchView, Codec, ControlRecord, DECOMPRESSED_SIZE_MAX, Decompressor, RecordIter, TimestampType,
 };
-use ringlog_base::types::{ProducerEpoch, ProducerId, Timestamp};
+use ringlog_protocol::types::{ProducerEpoch, ProducerId, Timestamp};
 
 use super::fill_time::FillTime;
 use super::format::{FORMAT, INTERVAL_COUNT_MAX, INTERVAL_MS_MIN, MIX_COUNT_MAX, VERSION};

@@ -4,7 +4,7 @@
 
 use std::ops::{Range, RangeInclusive};
 
-use ringlog_base::batch::HEADER_SIZE;
+use ringlog_protocol::batch::HEADER_SIZE;
 use serde::{Deserialize, Serialize};
 
 use super::model::{Flow, ProducerKind, Shape};

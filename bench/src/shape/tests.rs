@@ -1,4 +1,4 @@
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchBuilder, BatchOptions, BatchView, Codec, ControlRecord, Header, Producer, control_batch,
 };
 use serde_json::{Value, json};

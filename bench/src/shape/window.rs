@@ -1,6 +1,6 @@
 //! The part of a recording that a run replays, and how much load it holds.
 
-use ringlog_base::batch::HEADER_SIZE;
+use ringlog_protocol::batch::HEADER_SIZE;
 use serde::{Deserialize, Serialize};
 
 use super::model::{Flow, Shape};

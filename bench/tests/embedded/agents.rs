@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use ringlog_broker::server::Broker;
-use ringlog_runtime::io::StopSignal;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::StopSignal;
 
 use super::shape::{SHORT_REPLAY, write_shape};
 use super::{bench, directory, report};

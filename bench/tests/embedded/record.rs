@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ringlog_client::client::{Client, ClientOptions, Producer, ProducerOptions, ProducerRecord};
-use ringlog_runtime::io::{self, Reactor, ReactorOptions};
+use ringlog_io::{self as io, Reactor, ReactorOptions};
 use serde_json::{Value, json};
 
 use super::{bench, directory, report, start_broker};

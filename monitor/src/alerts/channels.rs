@@ -7,7 +7,7 @@ use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use lettre::Message;
 use lettre::message::{Mailboxes, header};
-use ringlog_launcher::cli::escape_control;
+use ringlog_node_cli::escape_control;
 use serde_json::{Value, json};
 use url::Url;
 

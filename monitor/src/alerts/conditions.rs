@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringlog_base::types::NodeId;
+use ringlog_protocol::types::NodeId;
 
 use super::{Rule, RuleKind};
 use crate::cluster::{Snapshot, Topic};

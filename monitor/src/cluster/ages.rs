@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ringlog_base::types::{NodeId, Offset, PartitionIndex, Timestamp};
+use ringlog_protocol::types::{NodeId, Offset, PartitionIndex, Timestamp};
 use tokio::time::Instant;
 
 use super::bridge::{Bridge, Lane};

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::NodeId;
 use ringlog_client::client::{Client, ClientError, Connection};
-use ringlog_runtime::io::{Mailbox, Reactor, ReactorOptions};
+use ringlog_io::{Mailbox, Reactor, ReactorOptions};
+use ringlog_protocol::Api;
+use ringlog_protocol::types::NodeId;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::error::KafkaError;
@@ -57,7 +57,7 @@ struct Session {
 
 impl Bridge {
     pub(super) fn start(settings: ClientSettings) -> anyhow::Result<Bridge> {
-        ringlog_runtime::io::preflight_client()?;
+        ringlog_io::preflight_client()?;
         let reactor_options = ReactorOptions {
             name: "client".to_owned(),
             spin_before_park: Duration::ZERO,
@@ -68,7 +68,7 @@ impl Bridge {
         let inbox = mailbox.clone();
         let body = move |reactor| serve(reactor, settings.clone(), inbox.clone());
         // The thread holds no files, so nothing waits for it at exit.
-        drop(ringlog_runtime::io::start(reactor_options, body)?);
+        drop(ringlog_io::start(reactor_options, body)?);
         Ok(Bridge {
             mailbox,
             turns: Arc::new(Semaphore::new(CALLS_MAX)),

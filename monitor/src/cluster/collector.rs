@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::{join, join_all, join3};
-use ringlog_base::protocol::RemoteLog;
-use ringlog_base::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use ringlog_base::types::{NodeId, Timestamp, TopicPartition};
 use ringlog_client::client::{Admin, ClientError, QuorumView, Reassignment, TopicView};
+use ringlog_protocol::RemoteLog;
+use ringlog_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ringlog_protocol::types::{NodeId, Timestamp, TopicPartition};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 

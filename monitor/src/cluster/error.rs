@@ -1,7 +1,7 @@
 //! The error of a call to a cluster.
 
-use ringlog_base::types::KafkaErrorCode;
 use ringlog_client::client::{ClientError, GroupError};
+use ringlog_protocol::types::KafkaErrorCode;
 
 /// Why a call to a cluster failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsTopic,
-};
-use ringlog_base::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
-use ringlog_base::types::{NodeId, Offset, PartitionIndex};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ringlog_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
+use ringlog_protocol::types::{NodeId, Offset, PartitionIndex};
 
 use super::bridge::{Bridge, Lane};
 use super::error::KafkaError;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use ringlog_base::batch::{BatchIter, BatchView, CrcCheck, Decompressor, RecordIter, ScanEnd};
-use ringlog_base::protocol::messages::FetchRequest;
-use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ringlog_base::protocol::messages::fetch_response::PartitionData;
-use ringlog_base::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, Timestamp};
+use ringlog_protocol::batch::{BatchIter, BatchView, CrcCheck, Decompressor, RecordIter, ScanEnd};
+use ringlog_protocol::messages::FetchRequest;
+use ringlog_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_protocol::messages::fetch_response::PartitionData;
+use ringlog_protocol::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, Timestamp};
 
 use super::bridge::{Bridge, Lane};
 use super::error::KafkaError;
@@ -54,7 +54,7 @@ pub struct Record {
 }
 
 impl Record {
-    pub fn copy(partition: PartitionIndex, record: &ringlog_base::batch::Record<'_>) -> Record {
+    pub fn copy(partition: PartitionIndex, record: &ringlog_protocol::batch::Record<'_>) -> Record {
         let headers = record.headers.into_iter();
         let headers = headers.map(|it| (it.key.to_vec(), it.value.map(<[u8]>::to_vec)));
         Record {
@@ -114,7 +114,7 @@ impl Fetched {
     /// the offset to continue at, which after a break is that of the record being visited.
     pub fn read(
         &self,
-        mut visit: impl FnMut(&ringlog_base::batch::Record<'_>) -> ControlFlow<()>,
+        mut visit: impl FnMut(&ringlog_protocol::batch::Record<'_>) -> ControlFlow<()>,
     ) -> Result<Offset, KafkaError> {
         KafkaError::check(self.error_code, || self.place(self.fetch_offset))?;
         let (mut next, mut decompressor) = (self.fetch_offset, Decompressor::new());

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use futures_util::future::try_join_all;
 use kafka_protocol::messages::DescribeUserScramCredentialsRequest;
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::types::{KafkaErrorCode, NodeId};
 use ringlog_client::client::ScramMechanism;
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::types::{KafkaErrorCode, NodeId};
 
 use super::bridge::{Bridge, Lane};
 use super::error::KafkaError;

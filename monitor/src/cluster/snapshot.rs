@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringlog_base::types::{NodeId, Offset, PartitionIndex, Timestamp};
+use ringlog_protocol::types::{NodeId, Offset, PartitionIndex, Timestamp};
 use serde::Serialize;
 
 use super::rate::Rate;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringlog_base::protocol::RemoteLog;
-use ringlog_base::protocol::messages::{DescribeLogDirsResponse, ListOffsetsResponse};
-use ringlog_base::types::{NodeId, Offset, PartitionIndex};
 use ringlog_client::client::TopicView;
+use ringlog_protocol::RemoteLog;
+use ringlog_protocol::messages::{DescribeLogDirsResponse, ListOffsetsResponse};
+use ringlog_protocol::types::{NodeId, Offset, PartitionIndex};
 
 use super::collector::Responses;
 use super::error::KafkaError;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
-use ringlog_base::types::{NodeId, PartitionIndex, Timestamp};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
+use ringlog_protocol::types::{NodeId, PartitionIndex, Timestamp};
 use serde::Serialize;
 
 use super::bridge::{Bridge, Lane};

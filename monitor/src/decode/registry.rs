@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use reqwest::{Client, header};
-use ringlog_settings::security::tls::client_config;
+use ringlog_config::security::tls::client_config;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

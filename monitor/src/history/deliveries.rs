@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures_util::future::join_all;
-use ringlog_base::types::{PartitionIndex, TopicPartition};
+use ringlog_protocol::types::{PartitionIndex, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::scraper::route_url;

@@ -10,7 +10,7 @@ use axum::http::header;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use futures_util::{StreamExt, stream};
-use ringlog_base::types::{Offset, PartitionIndex};
+use ringlog_protocol::types::{Offset, PartitionIndex};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

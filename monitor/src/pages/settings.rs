@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringlog_client::client::{Admin, Client, ClientError, ConfigEdit, ConfigEntry, ConfigTarget};
-use ringlog_settings::config::ConfigSource;
+use ringlog_config::ConfigSource;
 use serde::{Deserialize, Serialize};
 
 use crate::web::{Context, Key, Result, Table, format};

@@ -9,7 +9,7 @@ use std::ops::{ControlFlow, Range};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-use ringlog_base::types::{Offset, PartitionIndex, Timestamp};
+use ringlog_protocol::types::{Offset, PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use ringlog_base::types::{Offset, PartitionIndex, Timestamp};
+use ringlog_protocol::types::{Offset, PartitionIndex, Timestamp};
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::try_join;
-use ringlog_base::types::{Offset, PartitionIndex};
+use ringlog_protocol::types::{Offset, PartitionIndex};
 
 use super::render::Renderer;
 use crate::cluster::{

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::types::{Offset, PartitionIndex, Timestamp};
+use ringlog_protocol::types::{Offset, PartitionIndex, Timestamp};
 
 use super::Payload;
 use crate::access::{ClusterRights, Mask};
@@ -75,7 +75,7 @@ impl Renderer {
     pub(crate) fn render(
         &self,
         partition: PartitionIndex,
-        record: &ringlog_base::batch::Record<'_>,
+        record: &ringlog_protocol::batch::Record<'_>,
     ) -> Rendered {
         let record = Record::copy(partition, record);
         let Some(inherited) = self.rights.inherited_mask(&self.topic, &record.headers) else {

@@ -1,7 +1,7 @@
 //! Converts between timestamps and text.
 
 use chrono::{DateTime, FixedOffset, NaiveDate, NaiveTime};
-use ringlog_base::types::Timestamp;
+use ringlog_protocol::types::Timestamp;
 
 /// The first characters of the zones that [`parse_time`] accepts.
 pub(crate) const ZONE_STARTS: [char; 8] = ['+', '-', 'Z', 'z', 'U', 'u', 'G', 'g'];

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use ringlog_base::types::{Offset, PartitionIndex};
+use ringlog_protocol::types::{Offset, PartitionIndex};
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit as SqliteLimit;
 use rusqlite::types::ValueRef;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
-use ringlog_base::types::{Offset, PartitionIndex, Timestamp};
+use ringlog_protocol::types::{Offset, PartitionIndex, Timestamp};
 use tokio::runtime::Handle;
 
 use crate::cluster::KafkaError;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ffi::{CStr, c_int};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use ringlog_base::types::{PartitionIndex, Timestamp};
+use ringlog_protocol::types::{PartitionIndex, Timestamp};
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::vtab::{
     Context, Filters, IndexInfo, Module, VTab, VTabConnection, VTabCursor, sqlite3_vtab,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringlog_base::types::{Offset, PartitionIndex, Timestamp};
+use ringlog_protocol::types::{Offset, PartitionIndex, Timestamp};
 use serde_json::{Value, json};
 
 use super::engine::{Limit, Limits, Outcome, SqlError, execute};

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use ringlog_settings::security::SecurityError;
-use ringlog_settings::security::tls::ServerTls;
+use ringlog_config::security::SecurityError;
+use ringlog_config::security::tls::ServerTls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use reqwest::{Certificate, Method, RequestBuilder, Response};
 use ringlog_broker::server::Broker;
+use ringlog_config::BrokerConfig;
+use ringlog_config::security::tls::generate::{Authority, Issued, Subject, Validity};
+use ringlog_io::StopSignal;
 use ringlog_monitor::{ClusterConfig, Config, Monitor};
-use ringlog_runtime::io::StopSignal;
-use ringlog_settings::config::BrokerConfig;
-use ringlog_settings::security::tls::generate::{Authority, Issued, Subject, Validity};
 use serde_json::Value;
 use tempfile::TempDir;
 

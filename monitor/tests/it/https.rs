@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use reqwest::Method;
-use ringlog_settings::security::tls::generate::Authority;
+use ringlog_config::security::tls::generate::Authority;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -9,10 +9,10 @@ use std::sync::{Arc, RwLock};
 
 use ringlog_broker::server::Broker;
 use ringlog_client::client::{Admin, ScramMechanism};
-use ringlog_launcher::cli::LocalCluster;
+use ringlog_config::BrokerConfig;
+use ringlog_io::StopSignal;
 use ringlog_monitor::ClusterConfig;
-use ringlog_runtime::io::StopSignal;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_node_cli::LocalCluster;
 
 use crate::harness::{Site, host};
 use crate::pages::with_client_of;

@@ -1,7 +1,7 @@
 //! The page of mirrors.
 
-use ringlog_base::protocol::MirrorSpec;
 use ringlog_client::client::Admin;
+use ringlog_protocol::MirrorSpec;
 use serde_json::Value;
 
 use crate::harness::Site;

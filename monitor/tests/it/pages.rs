@@ -5,8 +5,8 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use ringlog_client::client::{Client, ClientOptions, Producer, ProducerOptions, ProducerRecord};
-use ringlog_launcher::cli::LocalCluster;
-use ringlog_runtime::io::ReactorOptions;
+use ringlog_io::ReactorOptions;
+use ringlog_node_cli::LocalCluster;
 use serde_json::{Value, json};
 
 use crate::harness::{Site, Visitor};
@@ -40,7 +40,7 @@ pub(crate) fn with_client_of<F: Future<Output = ()> + 'static>(
     body: impl Fn(Client) -> F + Clone + Send + 'static,
 ) {
     let options = ClientOptions::new(server);
-    let shards = ringlog_runtime::io::start(ReactorOptions::default(), move |reactor| {
+    let shards = ringlog_io::start(ReactorOptions::default(), move |reactor| {
         let (options, body) = (options.clone(), body.clone());
         async move { body(Client::connect(&reactor, options).await.unwrap()).await }
     });
@@ -317,7 +317,7 @@ async fn add_lagging_group(site: &Site, admin: &Visitor) -> i64 {
     fill(site, admin, epoch, 60, 0).await;
     with_client(site, |client| async move {
         use ringlog_client::client::{Admin, GroupOffset};
-        let key = |index| ringlog_base::types::TopicPartition::new("t", index);
+        let key = |index| ringlog_protocol::types::TopicPartition::new("t", index);
         let offsets = [(0, 30), (1, 10), (2, 4)].map(|it| (key(it.0), GroupOffset::new(it.1)));
         let admin = Admin::new(&client);
         let results = admin.alter_group_offsets(ID, &offsets.into()).await;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use axum::extract::Query;
 use axum::http::{StatusCode, Uri};
 use axum::{Json, Router};
+use ringlog_config::security::tls::ServerTls;
+use ringlog_config::security::tls::generate::Authority;
 use ringlog_monitor::{Config, SchemaRegistryConfig};
-use ringlog_settings::security::tls::ServerTls;
-use ringlog_settings::security::tls::generate::Authority;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

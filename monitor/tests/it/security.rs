@@ -1,7 +1,7 @@
 //! Clusters with TLS, SASL and ACLs, and the pages for SCRAM users, ACLs and quotas.
 
+use ringlog_config::security::tls::generate::Authority;
 use ringlog_monitor::ClusterConfig;
-use ringlog_settings::security::tls::generate::Authority;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Stage, StageClock, Unread, Work};
-use ringlog_base::types::{Monotonic, NodeId, ShardId};
+use ringlog_protocol::metrics::{Stage, StageClock, Unread, Work};
+use ringlog_protocol::types::{Monotonic, NodeId, ShardId};
 
 use super::cause::Cause;
 use super::disk_load::Load;

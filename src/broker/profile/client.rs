@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringlog_runtime::http::{GetError, Url};
+use ringlog_io::http::{GetError, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

@@ -1,7 +1,7 @@
 //! The metrics that clients report about themselves (KIP-714), and whether clients cause their own
 //! delay.
 
-use ringlog_base::types::Timestamp;
+use ringlog_protocol::types::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;

@@ -53,7 +53,7 @@ pub const CAUSE_COLOURS: &[(&str, u32)] = &[
 mod tests {
     use std::collections::BTreeSet;
 
-    use ringlog_base::metrics::{Stage, Unread, Work};
+    use ringlog_protocol::metrics::{Stage, Unread, Work};
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, NodeId, ShardId, Timestamp};
+use ringlog_protocol::types::{Monotonic, NodeId, ShardId, Timestamp};
 
 use super::blame::Part;
 use super::occupants::Occupant;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use ringlog_base::types::NodeId;
-use ringlog_clients::client::{Admin, BrokerAddress};
-use ringlog_runtime::http::{DEFAULT_PORT, Url};
-use ringlog_runtime::io::Reactor;
-use ringlog_settings::config::HostPort;
+use ringlog_client::client::{Admin, BrokerAddress};
+use ringlog_config::HostPort;
+use ringlog_io::Reactor;
+use ringlog_io::http::{DEFAULT_PORT, Url};
+use ringlog_protocol::types::NodeId;
 use serde::Deserialize;
 
 /// The time for the list of brokers, and then for all brokers at once.

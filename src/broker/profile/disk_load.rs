@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Event, EventKind, Work};
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::metrics::{Event, EventKind, Work};
+use ringlog_protocol::types::Monotonic;
 
 /// Cloud volumes count a larger transfer as several operations.
 pub(super) const OPERATION_SIZE_MAX: u32 = 256 << 10;

@@ -1,6 +1,6 @@
 //! The sentence that explains a request's cause.
 
-use ringlog_base::metrics::Stage;
+use ringlog_protocol::metrics::Stage;
 
 use super::blame::Part;
 use super::cause::Cause;

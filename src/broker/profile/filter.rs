@@ -1,9 +1,9 @@
 //! Selects requests by API, topic and client ID.
 
-use ringlog_base::metrics::StageClock;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::TopicId;
-use ringlog_runtime::http::percent_encode;
+use ringlog_io::http::percent_encode;
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::StageClock;
+use ringlog_protocol::types::TopicId;
 
 use super::clients::ClientReport;
 use super::recorder::kept_client_id;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
-use ringlog_base::metrics::{Event, EventKind, EventRing, NOTABLE_TIME_MIN, Work};
-use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_protocol::metrics::{Event, EventKind, EventRing, NOTABLE_TIME_MIN, Work};
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::blame::Part;
 use super::cause::Cause;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::types::{NodeId, Timestamp};
+use ringlog_protocol::types::{NodeId, Timestamp};
 
 use super::cause::Cause;
 use super::explanation::format_us;

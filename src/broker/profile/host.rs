@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use ringlog_base::metrics::Work;
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::HostTick;
+use ringlog_io::HostTick;
+use ringlog_protocol::metrics::Work;
+use ringlog_protocol::types::Monotonic;
 
 use super::blame::Part;
 use super::cause::Cause;

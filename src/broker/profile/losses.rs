@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 /// A shorter wait in the socket is not worth a system call.
 const WAIT_MIN: Duration = Duration::from_millis(1);

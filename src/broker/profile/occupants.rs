@@ -7,8 +7,8 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Stage, StageClock, Work};
-use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_protocol::metrics::{Stage, StageClock, Work};
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::blame::Part;
 use super::delays::DelayKind;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::metrics::{EventKind, Stage};
+use ringlog_protocol::metrics::{EventKind, Stage};
 
 use super::colours::CAUSE_COLOURS;
 use super::explanation::format_us;

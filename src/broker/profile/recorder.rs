@@ -8,12 +8,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{ABSENCE_MIN, Event, EventKind, NOTABLE_TIME_MIN, Work};
-use ringlog_base::metrics::{ShardMetrics, Stage, StageClock};
-use ringlog_base::protocol::Api;
-use ringlog_base::types::{Monotonic, NodeId, ShardId};
-use ringlog_machines::metadata::OwnerTable;
-use ringlog_runtime::io::{Closer, Notified, Notify, Reactor, ThreadClock};
+use ringlog_io::{Closer, Notified, Notify, Reactor, ThreadClock};
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::{ABSENCE_MIN, Event, EventKind, NOTABLE_TIME_MIN, Work};
+use ringlog_protocol::metrics::{ShardMetrics, Stage, StageClock};
+use ringlog_protocol::types::{Monotonic, NodeId, ShardId};
+use ringlog_state::metadata::OwnerTable;
 
 use super::blame::{Evidence, Part, WAIT_MIN_US, blame, blame_write};
 use super::cause::Cause;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ringlog_base::types::{NodeId, Timestamp};
+use ringlog_protocol::types::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{DiskReport, StageClock, Unread};
-use ringlog_base::protocol::Api;
-use ringlog_base::types::{Monotonic, NodeId, ShardId, Timestamp, TopicId};
-use ringlog_runtime::io::HostTick;
+use ringlog_io::HostTick;
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::{DiskReport, StageClock, Unread};
+use ringlog_protocol::types::{Monotonic, NodeId, ShardId, Timestamp, TopicId};
 
 use super::blame::Part;
 use super::clients::ClientReport;

@@ -1,6 +1,6 @@
 //! Explains what separates p99 and p99.9 from the median.
 
-use ringlog_base::types::NodeId;
+use ringlog_protocol::types::NodeId;
 use serde::Serialize;
 
 use super::blame::WAIT_MIN_US;

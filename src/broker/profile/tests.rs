@@ -6,9 +6,9 @@ mod verdicts;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{BackgroundWork, ShardMetrics, Stage, StageClock, Unread};
-use ringlog_base::types::{Monotonic, ShardId};
-use ringlog_runtime::io::HostTick;
+use ringlog_io::HostTick;
+use ringlog_protocol::metrics::{BackgroundWork, ShardMetrics, Stage, StageClock, Unread};
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::blame::{Evidence, Part, blame};
 use super::cause::Cause;

@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
-use ringlog_base::metrics::{BackgroundWork, Totals};
-use ringlog_base::types::{Monotonic, ShardId};
-use ringlog_runtime::io::ThreadTimes;
+use ringlog_io::ThreadTimes;
+use ringlog_protocol::metrics::{BackgroundWork, Totals};
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::flights::Flights;
 use super::report::Activity;

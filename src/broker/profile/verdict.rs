@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringlog_base::types::{NodeId, Timestamp};
+use ringlog_protocol::types::{NodeId, Timestamp};
 use serde::Serialize;
 
 use super::cause::Cause;

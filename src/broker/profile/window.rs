@@ -6,8 +6,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Stage, StageClock};
-use ringlog_base::protocol::Api;
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::{Stage, StageClock};
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;

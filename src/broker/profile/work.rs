@@ -1,7 +1,7 @@
 //! Descriptions and advice for delays that the broker's own work has caused.
 
-use ringlog_base::metrics::Work;
-use ringlog_base::protocol::Api;
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::Work;
 
 use super::cause::Cause;
 use super::report::{DiskLoad, Origin};

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{Monotonic, ShardId};
-use ringlog_runtime::io::{Accepted, Listener, Notify, Reactor, Semaphore, Watchdog};
+use ringlog_io::{Accepted, Listener, Notify, Reactor, Semaphore, Watchdog};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::listeners::connection_counts::ConnectionCounts;
 use super::listeners::descriptor_share::DescriptorShare;

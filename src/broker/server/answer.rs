@@ -16,8 +16,8 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE, FrameChunk, throttle_time_position};
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{Api, FRAME_PREFIX_SIZE, FrameChunk, throttle_time_position};
 
 use super::close_reason::CloseReason;
 use super::response_memory::{Reservation, ResponseMemory, WINDOW_SIZE_MAX, WINDOW_SIZE_MIN};

@@ -7,10 +7,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use ringlog_base::types::{KafkaErrorCode, Timestamp, date_time_text, error_name};
-use ringlog_runtime::io::LineWriter;
-use ringlog_settings::config::{BrokerConfig, SecurityProtocol};
-use ringlog_settings::security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
+use ringlog_config::security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
+use ringlog_config::{BrokerConfig, SecurityProtocol};
+use ringlog_io::LineWriter;
+use ringlog_protocol::types::{KafkaErrorCode, Timestamp, date_time_text, error_name};
 use serde::Serialize;
 use serde_json::Value;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
-use ringlog_base::metrics::Counter;
-use ringlog_control::quorum::KafkaClient;
-use ringlog_runtime::io::{Priority, Stream, timed};
-use ringlog_settings::security::listener::ListenerSecurity;
-use ringlog_settings::security::sasl::{Rejection, ServerExchange, Step};
+use ringlog_config::security::listener::ListenerSecurity;
+use ringlog_config::security::sasl::{Rejection, ServerExchange, Step};
+use ringlog_controller::quorum::KafkaClient;
+use ringlog_io::{Priority, Stream, timed};
+use ringlog_protocol::metrics::Counter;
 
 use super::answer::{ReplyFuture, ResponseParts, ready};
 use super::close_reason::CloseReason;

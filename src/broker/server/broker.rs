@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use ringlog_base::metrics::{ProcessLimits, Snapshot};
-use ringlog_runtime::io::{self, ReactorOptions, SendCall, StopSignal};
-use ringlog_settings::config::{BrokerConfig, FetchPath, IoDriver, MemoryBudget};
+use ringlog_config::{BrokerConfig, FetchPath, IoDriver, MemoryBudget};
+use ringlog_io::{self as io, ReactorOptions, SendCall, StopSignal};
+use ringlog_protocol::metrics::{ProcessLimits, Snapshot};
 
 use super::monitor::profiling::stopping;
 use super::monitor::{EmbeddedCall, SnapshotRequests};

@@ -10,9 +10,9 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Stage, StageClock};
-use ringlog_base::protocol::RequestHeader;
-use ringlog_base::types::TopicIdPartition;
+use ringlog_protocol::RequestHeader;
+use ringlog_protocol::metrics::{Stage, StageClock};
+use ringlog_protocol::types::TopicIdPartition;
 
 use super::connection_memory::RequestCharge;
 use super::node::Node;

@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringlog_base::protocol::{Api, EncodeError, FrameError, MalformedFrame, RequestHeader};
-use ringlog_base::types::{KafkaErrorCode, Monotonic};
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic};
+use ringlog_protocol::{Api, EncodeError, FrameError, MalformedFrame, RequestHeader};
 
 const PROBE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -50,12 +50,6 @@ pub(super) enum CloseReason {
     Isolated,
     #[error("the broker is shutting down")]
     Stopping,
-}
-
-impl From<EncodeError> for CloseReason {
-    fn from(error: EncodeError) -> CloseReason {
-        CloseReason::Encode(error.into())
-    }
 }
 
 impl CloseReason {

@@ -25,13 +25,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{Counter, Gauge, TrafficCounter, Unread};
-use ringlog_base::protocol::{
-    Api, FRAME_PREFIX_SIZE, OnDisconnect, OrderingClass, request_frame_size,
-};
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{Closer, Notify, Reader, SentBytes, Writer};
-use ringlog_settings::security::sasl::StoredLogin;
+use ringlog_config::security::sasl::StoredLogin;
+use ringlog_io::{Closer, Notify, Reader, SentBytes, Writer};
+use ringlog_protocol::metrics::{Counter, Gauge, TrafficCounter, Unread};
+use ringlog_protocol::types::Monotonic;
+use ringlog_protocol::{Api, FRAME_PREFIX_SIZE, OnDisconnect, OrderingClass, request_frame_size};
 
 use self::departure::{Departure, Move, next_move, wait_to_leave};
 use self::writer::send_replies;
@@ -572,21 +570,30 @@ async fn read_requests(
             return Ok(None);
         }
         if ordering == OrderingClass::OnReply {
-            let answered = async {
-                state.fewer_in_flight_than(1).await;
-                Ok(())
-            };
-            // Only the reader can notice a disconnect.
-            let gone = async { Err(CloseReason::Io(frames.ended(reader).await)) };
-            match on_disconnect {
-                OnDisconnect::Cancel => future::or(answered, gone).await?,
-                _ => answered.await?,
-            }
-            if state.session.phase.get() == Phase::Rejected {
-                return Err(CloseReason::Unauthenticated);
-            }
+            wait_for_response(state, on_disconnect, frames.ended(reader)).await?;
         }
     }
+}
+
+/// Waits until the latest request has its response. Only the reader can notice a disconnect.
+async fn wait_for_response(
+    state: &ConnectionState,
+    on_disconnect: OnDisconnect,
+    gone: impl Future<Output = std::io::Error>,
+) -> Result<(), CloseReason> {
+    let responded = async {
+        state.fewer_in_flight_than(1).await;
+        Ok(())
+    };
+    let gone = async { Err(CloseReason::Io(gone.await)) };
+    match on_disconnect {
+        OnDisconnect::Cancel => future::or(responded, gone).await?,
+        OnDisconnect::Finish => responded.await?,
+    }
+    if state.session.phase.get() == Phase::Rejected {
+        return Err(CloseReason::Unauthenticated);
+    }
+    Ok(())
 }
 
 /// A request that has been read but not decoded.

@@ -6,7 +6,7 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 
-use ringlog_runtime::io::Notify;
+use ringlog_io::Notify;
 
 use super::node::Node;
 use super::request_memory::{PARTS, RequestMemory, RequestPermit};

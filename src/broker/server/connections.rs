@@ -11,8 +11,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{Baseline, ConnectionActivity, Counter};
-use ringlog_runtime::io::Notify;
+use ringlog_io::Notify;
+use ringlog_protocol::metrics::{Baseline, ConnectionActivity, Counter};
 
 use super::connection::departure::Departure;
 use super::connection::{Connection, ConnectionState, Overdue, REAP_INTERVAL, serve_session};

@@ -11,8 +11,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::metrics::CreatorActivity;
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::metrics::CreatorActivity;
+use ringlog_protocol::types::Monotonic;
 
 /// Names in one ranking. A name with more than one in this many creations is never replaced.
 const NAME_COUNT_MAX: usize = 64;

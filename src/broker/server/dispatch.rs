@@ -5,12 +5,12 @@ use std::future::Future;
 use std::rc::Rc;
 
 use futures_lite::future;
-use ringlog_base::metrics::{Stage, StageClock, Unread};
-use ringlog_base::protocol::{
+use ringlog_io::timed;
+use ringlog_protocol::metrics::{Stage, StageClock, Unread};
+use ringlog_protocol::types::Monotonic;
+use ringlog_protocol::{
     Api, CheckedBody, OnDisconnect, OrderingClass, Parsed, RequestHeader, unknown_version_reply,
 };
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::timed;
 
 use super::answer::{ReplyFuture, ready};
 use super::call::{Call, ELEMENT_RESPONSE_SIZE, QuotaState, SharedClock, UNCOUNTED_SIZE_MAX};

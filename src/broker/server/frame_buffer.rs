@@ -7,8 +7,8 @@
 mod large;
 
 use bytes::{Bytes, BytesMut};
-use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE};
-use ringlog_runtime::io::Reader;
+use ringlog_io::Reader;
+use ringlog_protocol::{Api, FRAME_PREFIX_SIZE};
 use ringlog_storage::log::PREDICTED_SIZE_MIN;
 
 pub(super) use self::large::Destination;

@@ -3,7 +3,7 @@
 //! Shard 0 accepts connections and hands each to the shard with the fewest. That shard reads its
 //! requests, asks the shards that own the partitions, and responds in order, until the connection
 //! ends or moves. [`Broker`] starts all shards on this machine; [`run_shard`] runs one shard, on
-//! either backend of [`ringlog_runtime::io`].
+//! either backend of [`ringlog_io`].
 //!
 //! Each file or folder imports only those before it in `tests/tidy/server_order.rs`.
 

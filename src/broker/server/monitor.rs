@@ -10,16 +10,16 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use ringlog_base::metrics::{
+use ringlog_config::{BrokerConfig, HostPort, MetricsListener};
+use ringlog_io::http::{Request, Response, Status};
+use ringlog_io::{Listener, Mailbox, Reactor, Semaphore, SocketBuffers};
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::{
     Broker, Buckets, CONTENT_TYPE, Counter, Gauge, LogDirSpace, ProcessLimits, Snapshot,
     disks_text, log_dir_space_text, process_text, prometheus_text,
 };
-use ringlog_base::protocol::Api;
-use ringlog_base::types::Monotonic;
-use ringlog_machines::metadata::Endpoint;
-use ringlog_runtime::http::{Request, Response, Status};
-use ringlog_runtime::io::{Listener, Mailbox, Reactor, Semaphore, SocketBuffers};
-use ringlog_settings::config::{BrokerConfig, HostPort, MetricsListener};
+use ringlog_protocol::types::Monotonic;
+use ringlog_state::metadata::Endpoint;
 use serde::Serialize;
 
 use self::profiling::Profiling;

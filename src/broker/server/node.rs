@@ -8,12 +8,12 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::{Counter, Gauge, ShardMetrics};
-use ringlog_base::protocol::RequestHeader;
-use ringlog_runtime::io::{Notify, Reactor, Semaphore};
-use ringlog_settings::config::BrokerConfig;
-use ringlog_settings::security::acl::StandardAuthorizer;
-use ringlog_settings::security::stores::ListenerStores;
+use ringlog_config::BrokerConfig;
+use ringlog_config::security::acl::StandardAuthorizer;
+use ringlog_config::security::stores::ListenerStores;
+use ringlog_io::{Notify, Reactor, Semaphore};
+use ringlog_protocol::RequestHeader;
+use ringlog_protocol::metrics::{Counter, Gauge, ShardMetrics};
 
 use self::missing_authorizer::MissingAuthorizer;
 use super::answer::metadata_listings::Listings;

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use futures_lite::future;
-use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
-use ringlog_base::protocol::replication_stream::{Greeting, QUICK_RETRANSMISSION_TAG};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_runtime::io::{Closer, Reader, Writer};
+use ringlog_io::{Closer, Reader, Writer};
+use ringlog_protocol::messages::{FetchRequest, FetchResponse};
+use ringlog_protocol::replication_stream::{Greeting, QUICK_RETRANSMISSION_TAG};
+use ringlog_protocol::types::KafkaErrorCode;
 
 use super::answer::{ReplyFuture, ready};
 use super::call::Call;

@@ -13,7 +13,7 @@
 pub(super) mod followers;
 
 use futures_lite::future;
-use ringlog_runtime::io::{Permit, Semaphore};
+use ringlog_io::{Permit, Semaphore};
 
 /// The largest small request, in bytes.
 pub(super) const SMALL_REQUEST_SIZE_MAX: usize = 64 << 10;

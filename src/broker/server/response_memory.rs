@@ -14,8 +14,8 @@ pub(super) mod zero_copy;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use ringlog_base::types::{Lease, LeasePool, TopicIdPartition};
-use ringlog_settings::config::{BrokerConfig, SharedBudget};
+use ringlog_config::{BrokerConfig, SharedBudget};
+use ringlog_protocol::types::{Lease, LeasePool, TopicIdPartition};
 
 use crate::shard::Shard;
 

@@ -10,11 +10,11 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::protocol::Api;
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::Notify;
-use ringlog_settings::security::listener::{ANONYMOUS, ListenerSecurity};
-use ringlog_settings::security::sasl::ServerExchange;
+use ringlog_config::security::listener::{ANONYMOUS, ListenerSecurity};
+use ringlog_config::security::sasl::ServerExchange;
+use ringlog_io::Notify;
+use ringlog_protocol::Api;
+use ringlog_protocol::types::Monotonic;
 
 use self::failed_batches::FailedBatches;
 use self::fetch_pace::FetchPace;
@@ -308,7 +308,7 @@ impl Session {
 mod tests {
     use std::time::Duration;
 
-    use ringlog_base::protocol::APIS;
+    use ringlog_protocol::APIS;
 
     use super::*;
 

@@ -7,15 +7,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_lite::future::or;
-use ringlog_base::metrics::{Counter, ProcessLimits};
-use ringlog_base::types::{Monotonic, ShardId};
-use ringlog_machines::metadata::Endpoint;
-use ringlog_runtime::io::{
+use ringlog_config::BrokerConfig;
+use ringlog_config::security::listener::ListenerSecurity;
+use ringlog_io::{
     Accepted, Listener, OneshotSender, Reactor, Semaphore, SocketBuffers, StopSignal, Watchdog,
     oneshot,
 };
-use ringlog_settings::config::BrokerConfig;
-use ringlog_settings::security::listener::ListenerSecurity;
+use ringlog_protocol::metrics::{Counter, ProcessLimits};
+use ringlog_protocol::types::{Monotonic, ShardId};
+use ringlog_state::metadata::Endpoint;
 use ringlog_storage::log::CoveragePoints;
 
 use super::acceptor::{Acceptor, IpLimits, Logged, THROTTLED_COUNT_MAX, Waiting};
@@ -156,7 +156,7 @@ impl BrokerPlan {
     }
 
     /// For simulations only: replaces the object store.
-    pub fn with_store(self, store: ringlog_runtime::io::store::ObjectStore) -> BrokerPlan {
+    pub fn with_store(self, store: ringlog_io::store::ObjectStore) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.with_store(store),
             ..self

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
-use ringlog_base::batch::{BatchHeader, BatchView, Decompressor};
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{AbortedTransaction, LogState};
+use ringlog_log_state::{AbortedTransaction, LogState};
+use ringlog_protocol::batch::{BatchHeader, BatchView, Decompressor};
+use ringlog_protocol::types::Offset;
 
 use super::files::{Files, read_small_file};
 use super::report::Report;

@@ -2,7 +2,7 @@
 
 use std::io::{Error, ErrorKind, Result};
 
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchError, BatchHeader, BatchView, CRC_START, HEADER_SIZE, LOG_OVERHEAD, ScanEnd,
 };
 

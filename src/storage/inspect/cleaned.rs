@@ -5,9 +5,9 @@ use std::io::Result;
 use std::ops::Range;
 use std::path::Path;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::SegmentManifest;
-use ringlog_runtime::io::DirEntry;
+use ringlog_io::DirEntry;
+use ringlog_log_state::SegmentManifest;
+use ringlog_protocol::types::Offset;
 
 use super::files::{Files, ReadAt, read_small_file};
 use super::report::Report;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Result};
 use std::path::Path;
 
-use ringlog_base::types::{Offset, TopicPartition};
-use ringlog_formats::log_state::ring_ends::outdated_journal;
-use ringlog_formats::log_state::{
+use ringlog_log_state::ring_ends::outdated_journal;
+use ringlog_log_state::{
     FORMAT_VERSION, FormatError, MetaProperties, decode_offsets, format_version,
 };
+use ringlog_protocol::types::{Offset, TopicPartition};
 
 use super::files::{Files, read_small_file};
 use super::journal::JournalContents;

@@ -3,7 +3,7 @@
 use std::io::{Error, ErrorKind, Result};
 use std::path::Path;
 
-use ringlog_runtime::io::DirEntry;
+use ringlog_io::DirEntry;
 
 /// The largest non-segment file that is read whole: a checkpoint of ten million producers.
 const SMALL_FILE_SIZE_MAX: u64 = 4 << 30;

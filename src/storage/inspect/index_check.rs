@@ -3,9 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
+use ringlog_log_state::{OffsetIndexEntry, TimeIndexEntry};
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::report::{Report, Severity};
 

@@ -5,17 +5,17 @@ use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::{Offset, TopicIdPartition};
-use ringlog_formats::log_state::journal::{
+use ringlog_log_state::journal::{
     FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, UNREPLAYED_FILE, continuing_batches,
     journal_shard, split_batches,
 };
-use ringlog_formats::log_state::journal_link::{
+use ringlog_log_state::journal_link::{
     FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
 };
-use ringlog_formats::log_state::ring_ends::{RING_ENDS_FILE, RingEnds};
-use ringlog_formats::log_state::{FoundCheckpoints, decode_partition_metadata, journal_folder};
+use ringlog_log_state::ring_ends::{RING_ENDS_FILE, RingEnds};
+use ringlog_log_state::{FoundCheckpoints, decode_partition_metadata, journal_folder};
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::{Offset, TopicIdPartition};
 
 use super::files::{Files, read_small_file};
 use super::report::parse_directory_name;

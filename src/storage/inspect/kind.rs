@@ -1,6 +1,6 @@
 //! Identifies a file's kind by its name.
 
-use ringlog_base::types::Offset;
+use ringlog_protocol::types::Offset;
 
 use crate::log::{CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 

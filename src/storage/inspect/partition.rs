@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::CLUSTER_METADATA_TOPIC;
-use ringlog_formats::log_state::{
+use ringlog_log_state::CLUSTER_METADATA_TOPIC;
+use ringlog_log_state::{
     FormatError, LeaderEpochCache, LogState, ProducerState, RecoveryCheckpoint, SegmentManifest,
     decode_partition_metadata,
 };
+use ringlog_protocol::types::Offset;
 
 use super::batch_walk::StoredBatch;
 use super::cleaned::AfterSwaps;

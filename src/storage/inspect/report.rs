@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ringlog_base::types::TopicPartition;
+use ringlog_protocol::types::TopicPartition;
 
 /// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -3,7 +3,7 @@
 use std::io::Result;
 
 use bytes::Bytes;
-use ringlog_base::types::Offset;
+use ringlog_protocol::types::Offset;
 
 use super::batch_walk::shrunk;
 use super::files::ReadAt;

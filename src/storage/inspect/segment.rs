@@ -3,12 +3,12 @@
 use std::io::Result;
 use std::path::{Path, PathBuf};
 
-use ringlog_base::batch::{
+use ringlog_io::WRITE_UNIT;
+use ringlog_log_state::{BatchDigest, LogState};
+use ringlog_protocol::batch::{
     BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, RecordIter, ScanEnd,
 };
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{BatchDigest, LogState};
-use ringlog_runtime::io::WRITE_UNIT;
+use ringlog_protocol::types::Offset;
 
 use super::abort_check::AbortCheck;
 use super::batch_walk::{BatchWalk, StoredBatch};

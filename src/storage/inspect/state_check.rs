@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{LeaderEpochCache, ProducerState};
+use ringlog_log_state::{LeaderEpochCache, ProducerState};
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::Offset;
 
 use super::report::Report;
 

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
-use ringlog_base::batch::{BatchBuilder, BatchOptions, Producer};
-use ringlog_base::types::{Offset, TopicId};
-use ringlog_formats::log_state::{
+use ringlog_io::DirEntry;
+use ringlog_log_state::{
     LeaderEpochCache, LogState, OffsetIndexEntry, ProducerBatch, RecoveryCheckpoint,
     TimeIndexEntry, encode_partition_metadata,
 };
-use ringlog_runtime::io::DirEntry;
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Producer};
+use ringlog_protocol::types::{Offset, TopicId};
 
 use super::*;
 use crate::log::tests::imitations;

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{AbortSummary, AbortedTransaction};
+use ringlog_log_state::{AbortSummary, AbortedTransaction};
+use ringlog_protocol::types::Offset;
 
 /// Entries of sealed segments that a shard caches for each log directory: 16 MiB.
 const CACHED_COUNT_MAX: usize = 1 << 19;

@@ -1,8 +1,8 @@
 //! The batches that are appended to a log, and the progress of their writes.
 
 use bytes::Bytes;
-use ringlog_base::batch::{HEAD_SIZE, ValidatedBatch};
-use ringlog_base::types::{Offset, Timestamp};
+use ringlog_protocol::batch::{HEAD_SIZE, ValidatedBatch};
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use crate::log::LogError;
 

@@ -7,10 +7,10 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::journal_link::JournalLink;
-use ringlog_formats::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
-use ringlog_runtime::io::{Boxed, File, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_io::{Boxed, File, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_log_state::journal_link::JournalLink;
+use ringlog_log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
+use ringlog_protocol::types::Offset;
 
 use crate::log::aborts::aborted::{self, Unsaved};
 use crate::log::directory_io::DirectoryIo;

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use ringlog_base::metrics::{Counter, ShardMetrics};
+use ringlog_protocol::metrics::{Counter, ShardMetrics};
 
 use crate::log::LogError;
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::journal::Ring;
+use ringlog_log_state::journal::Ring;
+use ringlog_protocol::types::Offset;
 
 macro_rules! coverage {
     ($($(#[doc = $doc:literal])* $variant:ident, $name:literal;)*) => {

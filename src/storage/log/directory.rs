@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardMetrics;
-use ringlog_base::types::LeasePool;
+use ringlog_protocol::metrics::ShardMetrics;
+use ringlog_protocol::types::LeasePool;
 
 use super::index::cache::IndexCache;
 use super::journal::Journals;

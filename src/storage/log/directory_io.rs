@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use ringlog_base::metrics::{ShardMetrics, Work};
-use ringlog_runtime::io::{
+use ringlog_io::{
     BufferFiller, Disk, DiskFacts, DiskSpace, OpenOptions, Reactor, Task, Working, WriteCache,
 };
+use ringlog_protocol::metrics::{ShardMetrics, Work};
 
 use crate::log::corruption::Corruptions;
 use crate::log::{

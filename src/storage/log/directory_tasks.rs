@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
 
 use crate::log::directory_io::{DirectoryIo, IoOptions};
 use crate::log::flusher::Flusher;

@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ringlog_base::types::{KafkaErrorCode, Offset};
-use ringlog_runtime::io::is_out_of_space;
+use ringlog_io::is_out_of_space;
+use ringlog_protocol::types::{KafkaErrorCode, Offset};
 
 /// Why a log operation failed. Cheap to clone: a failed directory gives the same error to all of
 /// its logs.
@@ -162,5 +162,5 @@ impl LogError {
 
 /// Returns whether an operation that includes flushes may have failed in one of them.
 pub fn may_be_of_flush(error: &std::io::Error) -> bool {
-    ringlog_runtime::io::may_be_of_flush(error)
+    ringlog_io::may_be_of_flush(error)
 }

@@ -5,7 +5,7 @@
 use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use ringlog_runtime::io::{Disk, DiskFacts, OpenOptions, UNKNOWN_BOOT_ID};
+use ringlog_io::{Disk, DiskFacts, OpenOptions, UNKNOWN_BOOT_ID};
 
 use super::LogError;
 

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 
-use ringlog_runtime::io::{DeviceSyncs, Devices};
+use ringlog_io::{DeviceSyncs, Devices};
 
 use super::LogError;
 

@@ -7,9 +7,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{Caveat, DeviceFlush, Semaphore};
-use ringlog_settings::config::IoBudgets;
+use ringlog_config::IoBudgets;
+use ringlog_io::{Caveat, DeviceFlush, Semaphore};
+use ringlog_protocol::types::Monotonic;
 
 use crate::log::directory_io::DirectoryIo;
 use crate::log::space::space_monitor::DirectorySpace;

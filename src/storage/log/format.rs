@@ -8,11 +8,11 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringlog_formats::log_state::{
+use ringlog_io::Semaphore;
+use ringlog_log_state::{
     FormatError, MetaProperties, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
     journal_folder,
 };
-use ringlog_runtime::io::Semaphore;
 
 use super::LogError;
 use crate::log::directory_io::DirectoryIo;

@@ -14,8 +14,8 @@ use std::io::{Error, ErrorKind};
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_base::batch::{NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
-use ringlog_base::types::Offset;
+use ringlog_protocol::batch::{NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
+use ringlog_protocol::types::Offset;
 
 use crate::log::names::{FUTURE_SUFFIX, MOVED_SUFFIX, identified_name};
 use crate::log::removal::Target;

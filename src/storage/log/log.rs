@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{Offset, TopicId, TopicIdPartition, TopicPartition, prefetch};
-use ringlog_formats::log_state::{LogState, ProducerReset};
-use ringlog_runtime::io::{Notify, Reactor, Semaphore};
+use ringlog_io::{Notify, Reactor, Semaphore};
+use ringlog_log_state::{LogState, ProducerReset};
+use ringlog_protocol::types::{Offset, TopicId, TopicIdPartition, TopicPartition, prefetch};
 
 use super::schedule::{Ends, Safety, Slot, WriteState};
 use super::segment::Segment;

@@ -9,7 +9,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use ringlog_runtime::io::Disk;
+use ringlog_io::Disk;
 
 use crate::log::{LogError, PARTITION_METADATA};
 

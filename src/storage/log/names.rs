@@ -3,7 +3,9 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use ringlog_base::types::{FILE_NAME_SIZE_MAX, Offset, TopicId, TopicIdPartition, TopicPartition};
+use ringlog_protocol::types::{
+    FILE_NAME_SIZE_MAX, Offset, TopicId, TopicIdPartition, TopicPartition,
+};
 
 /// Ends the name of a segment that recovery took out of the log.
 pub(super) const STRAY_SUFFIX: &str = ".stray";

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
-use ringlog_base::types::{Offset, TopicPartition};
-use ringlog_formats::log_state::{VERIFICATION_FILE, decode_offsets, encode_offsets};
-use ringlog_runtime::io::DiskFacts;
+use ringlog_io::DiskFacts;
+use ringlog_log_state::{VERIFICATION_FILE, decode_offsets, encode_offsets};
+use ringlog_protocol::types::{Offset, TopicPartition};
 
 use super::LogError;
 use crate::log::directory_io::DirectoryIo;

@@ -15,12 +15,12 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{
+use ringlog_io::{Boxed, File, IoClass};
+use ringlog_log_state::{
     LogState, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
     encode_partition_metadata,
 };
-use ringlog_runtime::io::{Boxed, File, IoClass};
+use ringlog_protocol::types::Offset;
 
 use crate::log::index::entries::SegmentIndex;
 use crate::log::index::files::IndexFiles;

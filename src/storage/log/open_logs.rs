@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
-use ringlog_base::types::TopicPartition;
+use ringlog_protocol::types::TopicPartition;
 
 use crate::log::Log;
 use crate::log::log::LogInner;

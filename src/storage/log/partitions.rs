@@ -7,9 +7,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ringlog_base::types::{FILE_NAME_SIZE_MAX, LeaderEpoch, TopicPartition};
-use ringlog_formats::log_state::journal_link::JournalLink;
-use ringlog_formats::log_state::{FoundCheckpoints, LogState};
+use ringlog_log_state::journal_link::JournalLink;
+use ringlog_log_state::{FoundCheckpoints, LogState};
+use ringlog_protocol::types::{FILE_NAME_SIZE_MAX, LeaderEpoch, TopicPartition};
 
 use crate::log::directory_io::DirectoryIo;
 use crate::log::lower_layer::remove_in_place;

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ringlog_base::types::TopicIdPartition;
-use ringlog_runtime::io::{Reactor, ReceiveBuffer};
+use ringlog_io::{Reactor, ReceiveBuffer};
+use ringlog_protocol::types::TopicIdPartition;
 
 /// For a smaller batch, a read of its own costs about as much as the copy.
 pub const PREDICTED_SIZE_MIN: usize = 48 << 10;
@@ -93,7 +93,7 @@ impl Positions {
 
 #[cfg(test)]
 mod tests {
-    use ringlog_runtime::io::sim::Random;
+    use ringlog_io::sim::Random;
 
     use super::*;
 

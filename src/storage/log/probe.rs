@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 
 use super::{LogDirectory, LogError};
 use crate::log::names::PROBE_FILE;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use ringlog_base::types::{TopicId, TopicIdPartition, TopicPartition};
+use ringlog_protocol::types::{TopicId, TopicIdPartition, TopicPartition};
 
 use crate::log::LogError;
 use crate::log::directory_io::DirectoryIo;

@@ -1,7 +1,7 @@
 //! Read requests and their results.
 
 use bytes::Bytes;
-use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
+use ringlog_protocol::types::{LeaderEpoch, Offset, Timestamp};
 
 /// A read of whole batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

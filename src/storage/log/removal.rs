@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Counter, Work};
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{File, Notify, OpenOptions};
+use ringlog_io::{File, Notify, OpenOptions};
+use ringlog_protocol::metrics::{Counter, Work};
+use ringlog_protocol::types::Monotonic;
 
 use super::removal_pace::{Pace, STEP_SIZE_MIN};
 use crate::log::directory_io::DirectoryIo;

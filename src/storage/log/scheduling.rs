@@ -6,9 +6,9 @@ use std::cell::{Ref, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::Notify;
-use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
+use ringlog_config::FULL_BUDGET_SHARDS_MAX;
+use ringlog_io::Notify;
+use ringlog_protocol::metrics::Counter;
 
 use super::shared_disk::SharedDisk;
 use crate::log::coverage_point::WritePath;

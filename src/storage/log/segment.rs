@@ -6,9 +6,9 @@ pub(super) mod runs;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::SegmentManifest;
-use ringlog_runtime::io::{File, Notify, WRITE_UNIT};
+use ringlog_io::{File, Notify, WRITE_UNIT};
+use ringlog_log_state::SegmentManifest;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::LogError;
 use super::index::cache::FileFacts;

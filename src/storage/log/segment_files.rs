@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ringlog_runtime::io::Disk;
+use ringlog_io::Disk;
 
 use super::LogError;
 

@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::metrics::DiskReport;
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::Transfers;
+use ringlog_io::Transfers;
+use ringlog_protocol::metrics::DiskReport;
+use ringlog_protocol::types::Monotonic;
 
 use crate::log::schedule::{DiskSizes, SharedRound};
 

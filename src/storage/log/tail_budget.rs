@@ -23,8 +23,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
-use ringlog_base::types::{Lease, Offset, ShardId};
-use ringlog_settings::config::SharedBudget;
+use ringlog_config::SharedBudget;
+use ringlog_protocol::types::{Lease, Offset, ShardId};
 
 use crate::log::log::LogInner;
 use byte_clock::ByteClock;

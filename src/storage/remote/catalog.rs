@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::types::{PartitionIndex, TopicId};
-use ringlog_runtime::io::store::Lane;
-use ringlog_settings::config::Lender;
+use ringlog_config::Lender;
+use ringlog_io::store::Lane;
+use ringlog_protocol::types::{PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::claim::{Listing, read_newest};

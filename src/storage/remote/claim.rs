@@ -9,8 +9,8 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ringlog_base::types::Offset;
-use ringlog_runtime::io::store::{Lane, StoreError, StoreErrorKind};
+use ringlog_io::store::{Lane, StoreError, StoreErrorKind};
+use ringlog_protocol::types::Offset;
 
 use super::keys::{ManifestName, PartitionKeys, SegmentId, Term, parse_gap};
 use super::manifest::{MANIFEST_SIZE_MAX, Manifest};

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringlog_base::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId};
-use ringlog_runtime::io::store::Lane;
+use ringlog_io::store::Lane;
+use ringlog_protocol::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId};
 
 use super::catalog::{Descriptor, descriptor_key, directories, ownership, partitions};
 use super::claim::{Claim, Listing};

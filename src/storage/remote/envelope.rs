@@ -2,8 +2,8 @@
 //! that. Numbers are big-endian.
 
 use bytes::{Buf, BufMut, TryGetError};
-use ringlog_base::batch::checksum;
-use ringlog_formats::log_state::FormatError;
+use ringlog_log_state::FormatError;
+use ringlog_protocol::batch::checksum;
 
 const VERSION: u16 = 1;
 

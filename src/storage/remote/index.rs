@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut};
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::{AbortedTransaction, FormatError};
+use ringlog_log_state::{AbortedTransaction, FormatError};
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::envelope::{self, invalid, list, put_count};
 use super::manifest::RemoteSegment;

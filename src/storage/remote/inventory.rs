@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use ringlog_formats::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
-use ringlog_runtime::io::store::Lane;
+use ringlog_io::store::Lane;
+use ringlog_log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 
 use super::index::{INDEX_SIZE_MAX, SegmentIndex};
 use super::keys::PartitionKeys;

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::ops::Range;
 
-use ringlog_base::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
-use ringlog_settings::config::Lender;
+use ringlog_config::Lender;
+use ringlog_protocol::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 /// Bytes of a topic's name in its directory's name, which must fit a file name with the ID.
 const NAME_SIZE_MAX: usize = 200;

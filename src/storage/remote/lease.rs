@@ -15,8 +15,8 @@
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::types::{DirectoryId, Timestamp};
-use ringlog_runtime::io::store::Lane;
+use ringlog_io::store::Lane;
+use ringlog_protocol::types::{DirectoryId, Timestamp};
 
 use super::location::Location;
 use super::renewals::{Renewals, Standing};

@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-use ringlog_base::batch::checksum;
-use ringlog_runtime::io::{Origin, UNKNOWN_BOOT_ID};
+use ringlog_io::{Origin, UNKNOWN_BOOT_ID};
+use ringlog_protocol::batch::checksum;
 
 /// Indexes in [`Location::origin`].
 const DISK: usize = 0;

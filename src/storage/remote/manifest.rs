@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, TryGetError};
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::{FormatError, LeaderEpochCache, LogState};
+use ringlog_log_state::{FormatError, LeaderEpochCache, LogState};
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::envelope::{self, invalid, list, put_count, put_text, text};
 use super::keys::{SegmentId, Term};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::types::Offset;
-use ringlog_runtime::io::store::{Lane, StoreError, StoreErrorKind};
+use ringlog_io::store::{Lane, StoreError, StoreErrorKind};
+use ringlog_protocol::types::Offset;
 
 use super::claim::{Claim, read_manifest};
 use super::index::{INDEX_SIZE_MAX, SegmentIndex};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 use super::location::Location;
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::{Offset, Timestamp};
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::manifest::{Manifest, RemoteSegment};
 

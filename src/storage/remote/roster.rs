@@ -9,8 +9,8 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::types::{DirectoryId, TopicId};
-use ringlog_runtime::io::store::Lane;
+use ringlog_io::store::Lane;
+use ringlog_protocol::types::{DirectoryId, TopicId};
 
 use super::lease::LEASES;
 use super::store::{RemoteError, Store};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_runtime::io::store::KeyPage;
+use ringlog_io::store::KeyPage;
 
 use super::keys::{ManifestName, SegmentId, Term};
 use super::manifest::Manifest;

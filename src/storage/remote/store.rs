@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_runtime::io::store::{
+use ringlog_io::store::{
     DELETED_KEYS_MAX, KeyPage, Lane, ObjectStore, StoreError, StoreErrorKind, StoreRequest,
     StoreResponse,
 };
-use ringlog_runtime::io::{Reactor, Semaphore};
+use ringlog_io::{Reactor, Semaphore};
 
 use super::keys::Term;
 

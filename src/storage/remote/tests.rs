@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::types::{LeaderEpoch, Offset, TopicId};
-use ringlog_formats::log_state::{AbortedTransaction, LeaderEpochCache, LogState};
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{SimOptions, Simulation};
-use ringlog_runtime::io::store::{
+use ringlog_io::Reactor;
+use ringlog_io::sim::{SimOptions, Simulation};
+use ringlog_io::store::{
     KeyPage, Lane, Pending, StoreBackend, StoreError, StoreErrorKind, StoreRequest, StoreResponse,
 };
+use ringlog_log_state::{AbortedTransaction, LeaderEpochCache, LogState};
+use ringlog_protocol::types::{LeaderEpoch, Offset, TopicId};
 
 use super::*;
 

@@ -4,7 +4,7 @@
 //! Input: settings (4 bytes), then the batch. A bit of the settings sets its length and CRC right.
 
 use bytes::Bytes;
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchIter, BatchView, Codec, Compression, CrcCheck, Decompressor, ProduceLimits, RecordIter,
     TimestampType, ValidatedBatch, faulty_records, validate_produce,
 };

@@ -15,22 +15,22 @@ use ringlog::client::{
     Admin, Client, ClientOptions, ConfigTarget, FetchOptions, Fetcher, NewTopic, OffsetReset,
     OffsetSpec, Producer, ProducerOptions, ProducerRecord, StartOffset,
 };
-use ringlog_base::batch::{BatchBuilder, BatchOptions, Decompressor};
-use ringlog_base::protocol::hostile::{Direction, Fill};
-use ringlog_base::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use ringlog_base::protocol::messages::list_offsets_response::{
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::{Accepted, Reactor};
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Decompressor};
+use ringlog_protocol::hostile::{Direction, Fill};
+use ringlog_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use ringlog_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ringlog_base::protocol::messages::metadata_response::{
+use ringlog_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use ringlog_base::protocol::messages::*;
-use ringlog_base::protocol::{
+use ringlog_protocol::messages::*;
+use ringlog_protocol::types::{Release, TopicId};
+use ringlog_protocol::{
     Api, FRAME_PREFIX_SIZE, Parsed, RequestHeader, StrBytes, api_versions_response, to_uuid,
 };
-use ringlog_base::types::{Release, TopicId};
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog_runtime::io::{Accepted, Reactor};
 
 use crate::input::Input;
 

@@ -7,7 +7,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 
-use ringlog_runtime::io::sim::Random;
+use ringlog_io::sim::Random;
 
 /// Inputs are no larger when they are mutated, bytes.
 const SIZE_MAX: usize = 4096;

@@ -7,16 +7,16 @@
 use std::io::{Error, ErrorKind, Result};
 use std::path::Path;
 
-use ringlog_base::batch::DECOMPRESSED_SIZE_MAX;
-use ringlog_formats::log_state::{
+use ringlog_config::BrokerConfig;
+use ringlog_io::DirEntry;
+use ringlog_log_state::{
     AbortedTransaction, FoundCheckpoints, LeaderEpochCache, MetaProperties, OffsetIndexEntry,
     ProducerState, RecoveryCheckpoint, TimeIndexEntry, decode_offsets, decode_partition_metadata,
     encode_offsets, encode_partition_metadata, format_version,
 };
-use ringlog_machines::metadata::kraft::KraftImage;
-use ringlog_machines::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
-use ringlog_runtime::io::DirEntry;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_protocol::batch::DECOMPRESSED_SIZE_MAX;
+use ringlog_state::metadata::kraft::KraftImage;
+use ringlog_state::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
 use ringlog_storage::inspect::{
     BatchWalk, Files, PartitionOptions, ReadAt, Report, verify_log_directory, verify_partition,
     written_at_most,
@@ -110,7 +110,7 @@ fn epochs(bytes: &[u8]) {
         Ok(&cache)
     );
     let is_sound = |cache: &LeaderEpochCache| {
-        let grows = |pair: &[ringlog_formats::log_state::EpochEntry]| {
+        let grows = |pair: &[ringlog_log_state::EpochEntry]| {
             pair[0].epoch < pair[1].epoch && pair[0].start_offset < pair[1].start_offset
         };
         cache.entries().windows(2).all(grows)
@@ -258,7 +258,7 @@ fn configuration(bytes: &[u8]) {
     let Ok(text) = str::from_utf8(bytes) else {
         return;
     };
-    ringlog_commands::cli::fuzzing::option_value(text);
+    ringlog_cli::fuzzing::option_value(text);
     if let Err(errors) = BrokerConfig::load(Some(("server.properties", text)), &[]) {
         assert!(!errors.to_string().is_empty());
     }

@@ -18,7 +18,7 @@
 
 use std::path::Path;
 
-use ringlog_base::protocol::{APIS, Api, ApiSpec};
+use ringlog_protocol::{APIS, Api, ApiSpec};
 
 pub mod batch;
 mod client;

@@ -6,13 +6,13 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog_base::batch::{
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_log_state::decode_partition_metadata;
+use ringlog_protocol::batch::{
     BatchBuilder, BatchHeader, BatchIter, BatchOptions, CrcCheck, HEAD_SIZE, ScanEnd,
 };
-use ringlog_base::types::{Offset, TopicId, TopicPartition};
-use ringlog_formats::log_state::decode_partition_metadata;
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::types::{Offset, TopicId, TopicPartition};
 use ringlog_storage::log::{
     AppendPlan, BatchToAppend, DirectoryOptions, Log, LogConfig, LogDirectory, LogError, OpenLog,
     PARTITION_METADATA, ReadRequest, TailBudget, VerifyPace,

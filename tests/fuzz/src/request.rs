@@ -7,8 +7,8 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
-use ringlog_base::for_request_type;
-use ringlog_base::protocol::{
+use ringlog_protocol::for_request_type;
+use ringlog_protocol::{
     EncodeError, FRAME_PREFIX_SIZE, Parsed, RequestHeader, encode_request, request_frame_size,
 };
 

@@ -7,8 +7,8 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
-use ringlog_base::for_request_type;
-use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE, RequestHeader, decode_response};
+use ringlog_protocol::for_request_type;
+use ringlog_protocol::{Api, FRAME_PREFIX_SIZE, RequestHeader, decode_response};
 
 use crate::input::Input;
 use crate::memory::measured;

@@ -1,6 +1,6 @@
 //! Checksums set right, so that a changed byte is not found out at once.
 
-use ringlog_base::batch::{CRC_START, HEADER_SIZE, LOG_OVERHEAD};
+use ringlog_protocol::batch::{CRC_START, HEADER_SIZE, LOG_OVERHEAD};
 
 const CRC_POSITION: usize = 17;
 

@@ -4,8 +4,8 @@
 
 pub fn run(data: &[u8]) {
     match data.split_first() {
-        Some((choice, rest)) if choice % 2 == 0 => ringlog_settings::security::fuzzing::sasl(rest),
-        Some((_, rest)) => ringlog_settings::security::fuzzing::tls(rest),
+        Some((choice, rest)) if choice % 2 == 0 => ringlog_config::security::fuzzing::sasl(rest),
+        Some((_, rest)) => ringlog_config::security::fuzzing::tls(rest),
         None => {}
     }
 }

@@ -13,13 +13,13 @@ use ringlog::client::{
     Admin, Client, ClientOptions, FetchOptions, Fetcher, OffsetReset, OffsetSpec, StartOffset,
     TopicView,
 };
-use ringlog_base::batch::Decompressor;
-use ringlog_base::types::{Offset, PartitionIndex};
 use ringlog_broker::server::{BrokerPlan, run_shard};
 use ringlog_broker::shard::ShardError;
-use ringlog_runtime::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
-use ringlog_runtime::io::{Reactor, StopSignal};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::sim::{MachineId, ProcessId, SimOptions, Simulation};
+use ringlog_io::{Reactor, StopSignal};
+use ringlog_protocol::batch::Decompressor;
+use ringlog_protocol::types::{Offset, PartitionIndex};
 
 use crate::directory::{Directory, edit_all, log_directory};
 use crate::input::Input;

@@ -10,8 +10,8 @@ use kafka_protocol::messages::create_partitions_request::{
 };
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, MetadataRequest};
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::Api;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
 use crate::process::BrokerProcess;

@@ -8,9 +8,9 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest,
 };
-use ringlog_base::metrics::Gauge;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode::{
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::Gauge;
+use ringlog_protocol::types::ErrorCode::{
     self, InvalidConfig, InvalidPartitions, InvalidReplicaAssignment, InvalidReplicationFactor,
     InvalidRequest, InvalidTopicException, PolicyViolation, TopicAlreadyExists,
 };

@@ -4,9 +4,9 @@ use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
-use ringlog_base::batch::Codec;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::Api;
+use ringlog_protocol::batch::Codec;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
 use crate::eventually;

@@ -6,8 +6,8 @@ use std::path::Path;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::Api;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
 use crate::records::batch;

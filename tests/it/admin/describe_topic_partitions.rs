@@ -5,7 +5,7 @@ use kafka_protocol::messages::describe_topic_partitions_response as described;
 use kafka_protocol::messages::{
     BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
 };
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 use uuid::Uuid;
 
 use crate::broker::TestBroker;

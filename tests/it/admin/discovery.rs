@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, ProducerId};
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::Api;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::topics::{code, init_producer_id, text, versions};

@@ -3,8 +3,8 @@
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::Api;
+use ringlog_protocol::types::ErrorCode;
 use uuid::Uuid;
 
 use crate::broker::TestBroker;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{DeleteTopicsRequest, MetadataRequest};
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::records::batch;

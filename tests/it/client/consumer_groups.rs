@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use ringlog::client::{Admin, Client, Consumer, ConsumerError, ListenerResult, RebalanceListener};
-use ringlog_base::types::TopicPartition;
+use ringlog_protocol::types::TopicPartition;
 
 use crate::broker::directory;
 use crate::consumers::{

@@ -5,8 +5,8 @@ use ringlog::client::{
     IntegerSerde, Offsets, Producer, ProducerOptions, ProducerRecord, StartOffset, StringSerde,
     TypedProducer,
 };
-use ringlog_base::batch::{Codec, Header};
-use ringlog_base::types::{ErrorCode, TopicPartition};
+use ringlog_protocol::batch::{Codec, Header};
+use ringlog_protocol::types::{ErrorCode, TopicPartition};
 
 use crate::DEADLINE;
 use crate::consumers::{

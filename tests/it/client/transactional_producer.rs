@@ -8,7 +8,7 @@ use ringlog::client::{
     Admin, Client, OffsetSpec, Producer, ProducerOptions, ProducerRecord, StartOffset,
     TransactionErrorKind,
 };
-use ringlog_base::types::TopicPartition;
+use ringlog_protocol::types::TopicPartition;
 
 use crate::broker::TestBroker;
 use crate::consumers::{Member, POLL_TIMEOUT, PROTOCOLS, fill, new_topic, poll_until, with_broker};

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, DescribeClusterResponse, MetadataRequest,
 };
-use ringlog_base::protocol::Api;
+use ringlog_protocol::Api;
 
 use crate::cluster::admin::describe_quorum;
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{CreateTopicsRequest, DescribeConfigsRequest};
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
 use crate::commands::cluster::{finish, spawn};

@@ -237,7 +237,7 @@ fn initial_controllers_form_a_cluster_with_any_cluster_id() {
     let quorum = describe_quorum(&mut cluster.connect(1), 2);
     let voters = quorum.topics[0].partitions[0].current_voters.iter();
     let ids =
-        voters.map(|it| ringlog_base::types::DirectoryId(it.replica_directory_id.into_bytes()));
+        voters.map(|it| ringlog_protocol::types::DirectoryId(it.replica_directory_id.into_bytes()));
     assert!(ids.map(|id| id.to_string()).eq(DIRECTORY_IDS));
 
     // The offsets topic waits for the third voter instead of getting two replicas for good.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{DescribeLogDirsRequest, ProduceRequest};
 use nix::sys::signal::Signal;
 use ringlog::client::{Client, Producer, ProducerOptions, ProducerRecord};
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::cluster::admin::{elect, reassign};
 use crate::cluster::replication::{NO_TIMEOUTS, with_own_controller};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kafka_protocol::messages::fetch_request::ReplicaState;
 use kafka_protocol::messages::{BrokerId, DeleteTopicsRequest, FindCoordinatorRequest};
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::cluster::admin::{reassign, reassignments};
 use crate::cluster::procedures::ENDINGS;

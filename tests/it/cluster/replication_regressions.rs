@@ -5,8 +5,8 @@ use std::fs;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
-use ringlog_base::batch::{BatchBuilder, BatchOptions};
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions};
+use ringlog_protocol::types::ErrorCode;
 
 use crate::cluster::replication::{MIN_ISR_2, NO_TIMEOUTS, wait_for_copy, with_own_controller};
 use crate::cluster_harness::{TestCluster, wait_for};
@@ -46,7 +46,7 @@ fn a_follower_catches_up_when_compaction_left_no_batch_below_the_high_watermark(
     cluster.stop(1);
     // As after a crash. It cannot advance until the follower is back in the ISR.
     let checkpoint = cluster.data(1).join("replication-offset-checkpoint");
-    let id = ringlog_base::types::TopicId(topic.id.into_bytes());
+    let id = ringlog_protocol::types::TopicId(topic.id.into_bytes());
     let stored = fs::read_to_string(&checkpoint).unwrap();
     assert_eq!(stored, format!("0\n1\nt:{id} 0 11\n"));
     // Release 0.2.0 writes no topic ID.

@@ -7,7 +7,7 @@ use std::path::Path;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, UpdateFeaturesRequest};
 use ringlog_broker::server::Resource;
-use ringlog_machines::metadata::{FeatureRecord, MetadataRecord};
+use ringlog_state::metadata::{FeatureRecord, MetadataRecord};
 use serde_json::Value;
 
 use crate::broker::TestBroker;

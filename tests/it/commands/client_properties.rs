@@ -2,7 +2,7 @@
 
 use std::io::{Seek, Write};
 
-use ringlog_settings::security::tls::generate::Authority;
+use ringlog_config::security::tls::generate::Authority;
 
 use crate::broker::{TestBroker, directory};
 use crate::program::ringlog;

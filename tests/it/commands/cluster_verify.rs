@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader};
 use bytes::Bytes;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck, HEAD_SIZE};
+use ringlog_protocol::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck, HEAD_SIZE};
 use serde_json::{Value, json};
 
 use crate::broker::directory;

@@ -1,6 +1,6 @@
 //! Conventions that the commands share: tables, JSON, durations, suggestions and closed pipes.
 
-use ringlog_base::batch::{BatchBuilder, BatchOptions, Header};
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Header};
 use serde_json::{Value, json};
 
 use crate::broker::{TestBroker, directory};

@@ -1,14 +1,14 @@
 //! `ringlog group` against groups that the tests form over the wire.
 
 use bytes::{BufMut, Bytes};
-use ringlog_base::batch::Codec;
-use ringlog_base::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ringlog_base::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::batch::Codec;
+use ringlog_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ringlog_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ringlog_protocol::messages::{
     ConsumerGroupHeartbeatRequest, GroupId, JoinGroupRequest, SyncGroupRequest,
 };
-use ringlog_base::types::TopicId;
-use ringlog_machines::metadata::owner_shard;
+use ringlog_protocol::types::TopicId;
+use ringlog_state::metadata::owner_shard;
 use serde_json::{Value, json};
 
 use crate::broker::TestBroker;

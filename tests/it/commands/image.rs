@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::Stdio;
 
 use kafka_protocol::messages::MetadataRequest;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
 
 use crate::broker::TestBroker;
 use crate::program::{Ran, ringlog, run_against};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use nix::sys::signal::Signal;
-use ringlog_base::batch::Codec;
+use ringlog_protocol::batch::Codec;
 use serde_json::Value;
 
 use crate::broker::directory;

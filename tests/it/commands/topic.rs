@@ -1,6 +1,6 @@
 //! `ringlog topic` and `ringlog completions`, as somebody types them.
 
-use ringlog_base::protocol::from_uuid;
+use ringlog_protocol::from_uuid;
 use serde_json::{Value, json};
 
 use crate::broker::TestBroker;

@@ -8,8 +8,8 @@ use std::process::{Child, Command, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use ringlog_base::metrics::{Counter, Distribution};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_protocol::metrics::{Counter, Distribution};
 use serde_json::Value;
 
 use crate::broker::{TestBroker, directory};

@@ -15,12 +15,12 @@ use kafka_protocol::messages::{
     AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest,
     IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode::{
+use ringlog_config::{Scope, table};
+use ringlog_protocol::Api;
+use ringlog_protocol::types::ErrorCode::{
     self, InvalidConfig, InvalidRequest, InvalidTopicException, UnknownTopicOrPartition,
     UnsupportedVersion,
 };
-use ringlog_settings::config::{Scope, table};
 
 use crate::broker::TestBroker;
 use crate::topics::{code, create, new_topic, text, versions};

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchBuilder, BatchOptions, NO_TIMESTAMP};
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge};
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, NO_TIMESTAMP};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge};
 
 use crate::admin::create_topics::delete;
 use crate::broker::{TestBroker, directory};

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use ringlog_base::metrics::Counter;
+use ringlog_protocol::metrics::Counter;
 
 use super::zero_copy::{FROM_DISK, evict, fill, first_segment};
 use crate::broker::TestBroker;

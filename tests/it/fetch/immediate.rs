@@ -1,8 +1,8 @@
 //! Fetch, where it is answered at once: versions, offsets, limits, errors.
 
-use ringlog_base::batch::Codec;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::Api;
+use ringlog_protocol::batch::Codec;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::records::{batch, compressed};

@@ -2,9 +2,9 @@
 
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ringlog_base::batch::Codec;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::Api;
+use ringlog_protocol::batch::Codec;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::records::{batch, now, timed};

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     WriteTxnMarkersResponse,
 };
 use nix::sys::signal::Signal;
-use ringlog_base::batch::{BatchBuilder, BatchOptions, Producer};
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Producer};
 use tempfile::TempDir;
 
 use crate::broker::directory;

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use kafka_protocol::messages::{DeleteTopicsRequest, FetchRequest, FetchResponse};
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::records::batch;

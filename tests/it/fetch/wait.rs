@@ -2,8 +2,8 @@
 
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{DeleteTopicsRequest, FetchRequest};
-use ringlog_base::protocol::from_uuid;
-use ringlog_machines::metadata::owner_shard;
+use ringlog_protocol::from_uuid;
+use ringlog_state::metadata::owner_shard;
 
 use crate::broker::TestBroker;
 use crate::records::batch;

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-use ringlog_base::metrics::Counter;
+use ringlog_protocol::metrics::Counter;
 
 use crate::admin::create_topics::delete;
 use crate::broker::TestBroker;

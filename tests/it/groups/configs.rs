@@ -5,7 +5,7 @@ use kafka_protocol::messages::{
     AlterConfigsRequest, ConsumerGroupHeartbeatRequest, FindCoordinatorRequest,
     ListConfigResourcesRequest,
 };
-use ringlog_formats::log_state::format_version;
+use ringlog_log_state::format_version;
 
 use crate::broker::{TestBroker, directory};
 use crate::commands::config::{done, outcome_of};

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, FindCoordinatorRequest, MetadataRequest,
     OffsetFetchRequest,
 };
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
 use crate::config::apis::{TOPIC, value};

@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
-use ringlog_base::metrics::Snapshot;
 use ringlog_broker::server::{Broker, BrokerInfo};
-use ringlog_runtime::io::StopSignal;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::StopSignal;
+use ringlog_protocol::metrics::Snapshot;
 use tempfile::TempDir;
 
 use crate::wire::Wire;

@@ -9,8 +9,8 @@ use ringlog::client::{
     Admin, Client, ClientOptions, ClientProperties, Consumer, ConsumerOptions, ConsumerRecord,
     ListenerResult, NewTopic, Producer, ProducerOptions, ProducerRecord, RebalanceListener,
 };
-use ringlog_base::types::TopicPartition;
-use ringlog_runtime::io::{self, ReactorOptions};
+use ringlog_io::{self as io, ReactorOptions};
+use ringlog_protocol::types::TopicPartition;
 
 use crate::DEADLINE;
 use crate::broker::TestBroker;

@@ -2,9 +2,9 @@
 //! values nobody would send, and broken ones. Deterministic: a case is a number.
 
 use bytes::Bytes;
-use ringlog_base::protocol::ApiSpec;
-use ringlog_base::protocol::hostile::{LengthKind, LengthSite};
-use ringlog_base::protocol::layout::{Field, Kind, Struct};
+use ringlog_protocol::ApiSpec;
+use ringlog_protocol::hostile::{LengthKind, LengthSite};
+use ringlog_protocol::layout::{Field, Kind, Struct};
 
 use crate::records::{batch, changed};
 

@@ -1,7 +1,7 @@
 //! Record batches for tests, sound ones and broken ones, and what a fetch brought back.
 
 use bytes::Bytes;
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchBuilder, BatchIter, BatchOptions, CRC_START, Codec, CrcCheck, DECOMPRESSED_SIZE_MAX,
     Decompressor, NO_TIMESTAMP, Producer, RecordIter, ScanEnd,
 };

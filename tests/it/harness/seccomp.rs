@@ -44,7 +44,7 @@ pub(crate) fn fail_with(call: libc::c_long, errno: libc::c_int) -> std::io::Resu
 /// Returns whether io_uring works. If not, it announces the test as skipped, which CI forbids.
 pub(crate) fn has_io_uring() -> bool {
     use std::io::Write;
-    let Err(cause) = ringlog_runtime::io::preflight() else {
+    let Err(cause) = ringlog_io::preflight() else {
         return true;
     };
     assert!(

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, ShareGroupHeartbeatRequest};
-use ringlog_base::metrics::{SharePartitionMetrics, ShareScrape};
+use ringlog_protocol::metrics::{SharePartitionMetrics, ShareScrape};
 
 use crate::broker::TestBroker;
 use crate::cluster_harness::wait_for;

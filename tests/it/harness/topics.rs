@@ -16,9 +16,9 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, ListOffsetsRequest, ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use ringlog_base::batch::{BatchIter, CrcCheck};
-use ringlog_base::protocol::{Api, to_uuid};
-use ringlog_base::types::{ErrorCode, TopicId};
+use ringlog_protocol::batch::{BatchIter, CrcCheck};
+use ringlog_protocol::types::{ErrorCode, TopicId};
+use ringlog_protocol::{Api, to_uuid};
 use uuid::Uuid;
 
 use crate::records::{Fetched, fetched};

@@ -7,7 +7,7 @@ use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::*;
-use ringlog_base::batch::{BatchIter, BatchOptions, CrcCheck, Producer};
+use ringlog_protocol::batch::{BatchIter, BatchOptions, CrcCheck, Producer};
 
 use crate::cluster_harness::wait_for;
 use crate::groups::coordinator::group;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
-use ringlog_base::protocol::{
+use ringlog_protocol::{
     FRAME_PREFIX_SIZE, decode_response, encode_request, response_correlation_id,
     response_frame_size,
 };

@@ -69,7 +69,7 @@ fn many_shards_fit_the_locked_memory_limit_or_the_error_names_one_that_does() {
     let (_, hard) = getrlimit(Resource::RLIMIT_MEMLOCK).unwrap();
     // SAFETY: the call only returns a number.
     let is_root = unsafe { libc::geteuid() } == 0;
-    if !is_root || hard < DEFAULT_KIB << 10 || ringlog_runtime::io::available_cpus().len() < 2 {
+    if !is_root || hard < DEFAULT_KIB << 10 || ringlog_io::available_cpus().len() < 2 {
         eprintln!("skipped: needs root, two CPUs and an RLIMIT_MEMLOCK of at least 8 MiB");
         return;
     }
@@ -181,10 +181,7 @@ fn an_idle_broker_with_32_shards_and_8_log_directories_has_at_most_200_threads()
     let paths = (0..8).map(|index| format!("{}/{index}", directory.path().display()));
     let log_dirs = format!("log.dirs={}", Vec::from_iter(paths).join(","));
     // A host with one CPU allows only 16.
-    let shards = format!(
-        "shards={}",
-        32.min(16 * ringlog_runtime::io::available_cpus().len())
-    );
+    let shards = format!("shards={}", 32.min(16 * ringlog_io::available_cpus().len()));
     let mut broker = BrokerProcess::start(directory.path(), &[&shards, &log_dirs]);
     // On epoll, each shard also keeps a thread for each log directory.
     let is_epoll = broker.banner_line("I/O driver").ends_with("epoll");

@@ -14,7 +14,7 @@ use crate::topics::{
     values,
 };
 use crate::wire::Wire;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 fn fill(wire: &mut Wire, topic: &Topic, round: usize) {
     for partition in 0..7 {
@@ -262,7 +262,7 @@ fn the_advice_of_a_start_keeps_the_records() {
     };
     let second_line = format!(
         "topic_id: {}",
-        ringlog_base::types::TopicId(*topic.id.as_bytes())
+        ringlog_protocol::types::TopicId(*topic.id.as_bytes())
     );
     assert!(line("partition=t-0").contains(&second_line), "{said}");
     assert!(

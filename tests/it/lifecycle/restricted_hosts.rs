@@ -183,7 +183,7 @@ fn records_survive_a_kill_under_all_restrictions_at_once() {
 
 #[test]
 fn listed_cpus_need_the_right_to_pin_but_no_sysfs() {
-    let cpus = format!("shard.cpus={}", ringlog_runtime::io::available_cpus()[0]);
+    let cpus = format!("shard.cpus={}", ringlog_io::available_cpus()[0]);
     let data = directory();
     let failed = start_in_vain(data.path(), &[&cpus], || {
         forbid(libc::SYS_sched_setaffinity)
@@ -215,7 +215,7 @@ fn without_a_boot_id_every_marker_of_a_failed_flush_stays() {
 
 #[test]
 fn only_the_default_number_of_shards_follows_the_memory_limit() {
-    if ringlog_runtime::io::available_cpus().len() < 2 {
+    if ringlog_io::available_cpus().len() < 2 {
         return eprintln!("skipped: needs two CPUs");
     }
     if !can_hide() {

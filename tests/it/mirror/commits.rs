@@ -1,6 +1,6 @@
 //! Commits of the source that a producer repeats after the promotion.
 
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::types::KafkaErrorCode;
 
 use super::control::AUTHORIZER;
 use super::fixture::{Pair, SETTINGS};

@@ -17,7 +17,7 @@ use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::*;
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::types::KafkaErrorCode;
 use serde_json::{Value, json};
 
 use super::fixture::{Pair, SETTINGS, find_topic, wait_for_view};
@@ -348,7 +348,7 @@ fn offsets_follow_but_spare_groups_that_have_moved() {
     // A late request of a supervisor changes nothing after the promotion.
     promote(&mut wire, true).unwrap();
     pair.wait_for("the promotion", |it| it["phase"] == "promoted");
-    let topic_id = ringlog_base::protocol::from_uuid(pair.copy_of("t").id);
+    let topic_id = ringlog_protocol::from_uuid(pair.copy_of("t").id);
     let offset =
         json!({"partition": {"topic_id": topic_id, "partition": 0}, "offset": 4, "metadata": ""});
     for epoch in 0..20 {

@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::Command;
 
-use ringlog_base::batch::{BatchIter, Codec, CrcCheck, HEAD_SIZE};
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::batch::{BatchIter, Codec, CrcCheck, HEAD_SIZE};
+use ringlog_protocol::types::KafkaErrorCode;
 
 use super::fixture::{Pair, SETTINGS, column};
 use crate::broker::directory;

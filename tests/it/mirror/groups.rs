@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, GroupId, OffsetFetchRequest,
 };
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::types::KafkaErrorCode;
 
 use super::control::{commit, committed, mirror_five, promote};
 use super::fixture::Pair;

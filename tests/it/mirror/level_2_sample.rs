@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use kafka_protocol::messages::GetTelemetrySubscriptionsRequest;
-use ringlog_base::batch::{BatchIter, CrcCheck};
+use ringlog_protocol::batch::{BatchIter, CrcCheck};
 use serde_json::json;
 
 use super::fixture::{SETTINGS, column, find_topic, wait_for_view};

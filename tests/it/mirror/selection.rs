@@ -1,6 +1,6 @@
 //! Topics that are added, excluded, started late and promoted one by one.
 
-use ringlog_base::batch::Codec;
+use ringlog_protocol::batch::Codec;
 
 use super::control::{commit, committed, mirror_five};
 use super::fixture::{Pair, SETTINGS, column};

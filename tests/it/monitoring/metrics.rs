@@ -6,8 +6,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use crate::{DEADLINE, eventually};
 use ringlog_broker::server::Broker;
-use ringlog_runtime::io::StopSignal;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::StopSignal;
 
 use crate::broker::{TestBroker, directory, settings};
 use crate::cluster_harness::random_loopback_host;
@@ -130,7 +130,7 @@ fn each_shard_reports_its_cpu_seconds_wakeups_and_messages() {
 fn the_process_reports_its_cpus_memory_and_cpu_seconds() {
     let broker = TestBroker::start(&["shards=1"]);
     let value = |name| page(pages_of(&broker)).sum(name, &[]);
-    let cpu_count = ringlog_runtime::io::available_cpus().len();
+    let cpu_count = ringlog_io::available_cpus().len();
     assert_eq!(value("ringlog_process_cpus"), cpu_count as f64);
     let request_memory = value("ringlog_request_memory_limit_bytes");
     assert!(value("ringlog_process_memory_limit_bytes") > request_memory);
@@ -144,7 +144,7 @@ fn an_embedded_broker_gives_the_same_as_a_snapshot() {
     works(&mut broker.connect(), "t");
     let snapshot = broker.snapshot();
     let scraped = Exposition::parse(&get(pages_of(&broker), "/metrics"));
-    let produced = snapshot.counter(ringlog_base::metrics::Counter::ProducedRecords);
+    let produced = snapshot.counter(ringlog_protocol::metrics::Counter::ProducedRecords);
     assert!(produced > 0);
     assert_eq!(
         scraped.sum("ringlog_produced_records_total", &[]),
@@ -213,7 +213,7 @@ fn who_says_nothing_keeps_nobody_from_clients_and_few_from_pages() {
         stream
     };
     // One place is left.
-    let mut silent: Vec<TcpStream> = (0..ringlog_runtime::http::CONNECTIONS_MAX - 1)
+    let mut silent: Vec<TcpStream> = (0..ringlog_io::http::CONNECTIONS_MAX - 1)
         .map(half)
         .collect();
     Exposition::parse(&get(pages, "/metrics"));

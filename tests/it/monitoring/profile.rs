@@ -14,8 +14,8 @@ use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 use ringlog_broker::profile::{Cause, Profile, ProfileClient, ProfileError};
 use ringlog_broker::server::Broker;
-use ringlog_runtime::io::StopSignal;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::StopSignal;
 
 use crate::broker::{TestBroker, directory, settings};
 use crate::monitoring::metrics::{free_address, get};

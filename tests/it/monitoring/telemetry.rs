@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, GetTelemetrySubscriptionsRequest, IncrementalAlterConfigsRequest,
     PushTelemetryRequest,
 };
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::types::KafkaErrorCode;
 
 use crate::broker::{TestBroker, directory};
 use crate::process::BrokerProcess;

@@ -13,7 +13,7 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use nix::libc;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use ringlog_base::protocol::encode_request;
+use ringlog_protocol::encode_request;
 use serde_json::Value;
 
 use crate::broker::TestBroker;

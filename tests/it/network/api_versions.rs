@@ -1,8 +1,8 @@
 //! ApiVersions: what the broker says it can do, also to clients from the future.
 
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use ringlog_base::protocol::{APIS, Api};
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
+use ringlog_protocol::{APIS, Api};
 
 use crate::broker::TestBroker;
 use crate::topics::{code, text, versions};

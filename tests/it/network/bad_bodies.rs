@@ -1,9 +1,9 @@
 //! Bodies that lie or end too early. Each closes its connection, none takes memory or is stored.
 
-use ringlog_base::batch::{BatchBuilder, BatchOptions, Codec, NO_TIMESTAMP};
-use ringlog_base::protocol::hostile::Direction;
-use ringlog_base::protocol::{APIS, ApiSpec};
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Codec, NO_TIMESTAMP};
+use ringlog_protocol::hostile::Direction;
+use ringlog_protocol::types::ErrorCode;
+use ringlog_protocol::{APIS, ApiSpec};
 
 use crate::network::bad_frames::{SMALL, Victim};
 use crate::topics::{ACKS_ALL, code, create, end_offset, produce_in};

@@ -2,8 +2,8 @@
 //! closed; the broker goes on as if nothing had been.
 
 use kafka_protocol::messages::MetadataRequest;
-use ringlog_base::protocol::hostile::{Direction, Fill};
-use ringlog_base::protocol::{APIS, Api, decode_response};
+use ringlog_protocol::hostile::{Direction, Fill};
+use ringlog_protocol::{APIS, Api, decode_response};
 
 use crate::broker::directory;
 use crate::process::BrokerProcess;

@@ -7,8 +7,8 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::{
     ApiVersionsRequest, CreatePartitionsRequest, CreateTopicsRequest, MetadataRequest,
 };
-use ringlog_base::batch::Codec;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::batch::Codec;
+use ringlog_protocol::types::ErrorCode;
 use socket2::SockRef;
 
 use crate::broker::{TestBroker, directory};

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::protocol::{APIS, Api, ApiSpec};
+use ringlog_protocol::{APIS, Api, ApiSpec};
 
 use crate::broker::directory;
 use crate::extremes::{Body, ExtremeFields, Random, Subject, body};

@@ -9,8 +9,8 @@ use kafka_protocol::messages::{
     CreatePartitionsRequest, ListOffsetsRequest, MetadataRequest, ProducerId,
     create_partitions_request::CreatePartitionsTopic,
 };
-use ringlog_base::types::ErrorCode;
-use ringlog_base::types::ErrorCode::{
+use ringlog_protocol::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode::{
     CorruptMessage, InvalidRecord, InvalidRequest, OutOfOrderSequenceNumber, RequestTimedOut,
 };
 

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{CreateTopicsRequest, DescribeConfigsRequest};
 use kafka_protocol::protocol::Request;
-use ringlog_base::metrics::Gauge;
+use ringlog_protocol::metrics::Gauge;
 
 use crate::broker::TestBroker;
 use crate::eventually;

@@ -1,8 +1,8 @@
 //! Produce, where it succeeds: every version, codec, acks, and who sets the time.
 
-use ringlog_base::batch::{BatchOptions, Codec};
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::Api;
+use ringlog_protocol::batch::{BatchOptions, Codec};
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::eventually;

@@ -1,9 +1,9 @@
 //! What Produce refuses, with the codes that were measured on Kafka; nothing of it is stored.
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchBuilder, BatchOptions, Codec, NO_TIMESTAMP, Producer};
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ErrorCode::{
+use ringlog_protocol::Api;
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Codec, NO_TIMESTAMP, Producer};
+use ringlog_protocol::types::ErrorCode::{
     self, CorruptMessage, InvalidRecord, InvalidRequiredAcks, InvalidTimestamp, MessageTooLarge,
     TransactionalIdAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition,
     UnsupportedCompressionType,

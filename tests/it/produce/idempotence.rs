@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use nix::sys::signal::Signal;
-use ringlog_base::types::ErrorCode::{self, InvalidProducerEpoch, OutOfOrderSequenceNumber};
+use ringlog_protocol::types::ErrorCode::{self, InvalidProducerEpoch, OutOfOrderSequenceNumber};
 
 use crate::broker::{TestBroker, directory};
 use crate::process::BrokerProcess;

@@ -1,6 +1,6 @@
 //! The batches that an idempotent producer has in flight when an earlier one fails temporarily.
 
-use ringlog_base::types::ErrorCode::{self, NotEnoughReplicas, OutOfOrderSequenceNumber};
+use ringlog_protocol::types::ErrorCode::{self, NotEnoughReplicas, OutOfOrderSequenceNumber};
 
 use crate::cluster::replication::MIN_ISR_2;
 use crate::cluster_harness::{Roles, TestCluster};

@@ -1,8 +1,10 @@
 //! What a topic's settings do to a batch before it is stored: codec, size, timestamps, keys.
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, Codec, CrcCheck, NO_TIMESTAMP};
-use ringlog_base::types::ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge};
+use ringlog_protocol::batch::{
+    BatchBuilder, BatchIter, BatchOptions, Codec, CrcCheck, NO_TIMESTAMP,
+};
+use ringlog_protocol::types::ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge};
 
 use crate::broker::TestBroker;
 use crate::records::{compressed, fetched, now, of_values, sequenced, timed};

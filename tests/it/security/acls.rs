@@ -3,9 +3,9 @@
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::*;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::AclOperation::{self, Describe, Read, Write};
 use ringlog_broker::server::Resource;
+use ringlog_protocol::Api;
+use ringlog_protocol::types::AclOperation::{self, Describe, Read, Write};
 
 use crate::broker::TestBroker;
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};

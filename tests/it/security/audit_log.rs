@@ -2,8 +2,8 @@
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::*;
-use ringlog_base::types::AclOperation::Write;
 use ringlog_broker::server::Resource;
+use ringlog_protocol::types::AclOperation::Write;
 use serde_json::{Value, json};
 
 use crate::broker::{TestBroker, directory};

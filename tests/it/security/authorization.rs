@@ -14,12 +14,12 @@ mod transaction_probes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use ringlog_base::protocol::{APIS, Api, CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
-use ringlog_base::types::AclOperation::{
+use ringlog_broker::server::Resource::{self, Cluster};
+use ringlog_protocol::types::AclOperation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
     IdempotentWrite, Read, Write,
 };
-use ringlog_broker::server::Resource::{self, Cluster};
+use ringlog_protocol::{APIS, Api, CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
 
 use crate::broker::TestBroker;
 use crate::security::acls;

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use ringlog_base::types::AclOperation;
 use ringlog_broker::server::Resource;
-use ringlog_settings::security::tls::generate::{Authority, Subject, Validity};
+use ringlog_config::security::tls::generate::{Authority, Subject, Validity};
+use ringlog_protocol::types::AclOperation;
 
 use crate::cluster::push::{metric, wait_for_replicas};
 use crate::cluster::replication::NO_TIMEOUTS;

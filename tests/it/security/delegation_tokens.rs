@@ -10,8 +10,8 @@ use bytes::Bytes;
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
 use kafka_protocol::messages::*;
-use ringlog_base::types::AclOperation::Describe;
 use ringlog_broker::server::Resource;
+use ringlog_protocol::types::AclOperation::Describe;
 
 use crate::broker::{TestBroker, directory};
 use crate::eventually;

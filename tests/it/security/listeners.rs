@@ -5,7 +5,7 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse,
     SaslHandshakeRequest,
 };
-use ringlog_base::protocol::{APIS, Api};
+use ringlog_protocol::{APIS, Api};
 
 use crate::broker::TestBroker;
 use crate::monitoring::metrics::page;

@@ -1,6 +1,6 @@
 //! Ringlog's client against a broker's SASL listeners, with and without TLS.
 
-#[path = "../../../src/settings/security/sasl/tests/provider.rs"]
+#[path = "../../../src/config/security/sasl/tests/provider.rs"]
 mod provider;
 
 use std::net::SocketAddr;
@@ -9,10 +9,10 @@ use std::time::{Duration, SystemTime};
 use ringlog::client::{
     Admin, Client, ClientError, ClientOptions, ClientProperties, ClientRole, ScramMechanism,
 };
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::messages::MetadataRequest;
-use ringlog_runtime::io::{self, ReactorOptions};
-use ringlog_settings::security::tls::generate::{Authority, Subject, Validity};
+use ringlog_config::security::tls::generate::{Authority, Subject, Validity};
+use ringlog_io::{self as io, ReactorOptions};
+use ringlog_protocol::messages::MetadataRequest;
+use ringlog_protocol::metrics::Counter;
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -6,8 +6,8 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{AlterConfigsRequest, DescribeConfigsRequest};
-use ringlog_base::types::ErrorCode::InvalidRequest;
-use ringlog_settings::security::tls::generate::{Authority, Subject, Validity};
+use ringlog_config::security::tls::generate::{Authority, Subject, Validity};
+use ringlog_protocol::types::ErrorCode::InvalidRequest;
 use tempfile::TempDir;
 
 use crate::broker::{TestBroker, directory};

@@ -2,10 +2,10 @@
 
 use kafka_protocol::messages::CreateAclsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchBuilder, BatchIter, BatchOptions, Codec, CrcCheck, Decompressor, Header, RecordIter,
 };
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::cluster::replication::{NO_TIMEOUTS, with_own_controller};

@@ -2,7 +2,7 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FindCoordinatorRequest;
-use ringlog_base::protocol::from_uuid;
+use ringlog_protocol::from_uuid;
 
 use crate::cluster::admin::reassign;
 use crate::cluster::replication::{MIN_ISR_2, NO_TIMEOUTS, with_own_controller};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use kafka_protocol::ResponseError;
-use ringlog_base::metrics::{Counter, Gauge};
+use ringlog_protocol::metrics::{Counter, Gauge};
 
 use crate::broker::TestBroker;
 use crate::config::apis::set;

@@ -2,8 +2,8 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::DeleteTopicsRequest;
-use ringlog_base::metrics::Counter;
 use ringlog_broker::server::Resource;
+use ringlog_protocol::metrics::Counter;
 
 use crate::config::apis::set;
 use crate::eventually;

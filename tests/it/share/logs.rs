@@ -7,8 +7,8 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteTopicsRequest,
 };
-use ringlog_base::batch::{BatchBuilder, BatchOptions, Codec};
-use ringlog_base::metrics::Counter;
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Codec};
+use ringlog_protocol::metrics::Counter;
 
 use crate::config::apis::set;
 use crate::eventually;
@@ -291,6 +291,6 @@ fn deleting_a_topic_ends_its_fetches_and_unloads_its_share_partitions() {
     assert_eq!(error_code, unknown);
     let unknown_id = ResponseError::UnknownTopicId.code();
     assert_eq!(a.try_acknowledge(&[(0, 0, &[ACCEPT])]), unknown_id);
-    let loaded = ringlog_base::metrics::Gauge::SharePartitions;
+    let loaded = ringlog_protocol::metrics::Gauge::SharePartitions;
     assert_eq!(broker.snapshot().gauge(loaded), 0);
 }

@@ -2,7 +2,7 @@
 
 use kafka_protocol::ResponseError::{self, *};
 use kafka_protocol::messages::*;
-use ringlog_base::protocol::from_uuid;
+use ringlog_protocol::from_uuid;
 
 use crate::admin::create_topics::delete;
 use crate::broker::{TestBroker, directory};
@@ -176,7 +176,7 @@ fn find_coordinator_creates_the_topic_for_a_valid_key() {
     }
     state.wait_until_loaded(wire);
     state.initialize(wire, 1, 0).unwrap();
-    let partition = ringlog_base::protocol::coordinator_partition(&state.key(), 50);
+    let partition = ringlog_protocol::coordinator_partition(&state.key(), 50);
     assert_eq!(end_offset(wire, &state_topic(), partition), 1);
     let without_group = state.write_request((1, 0), 1, &[]).with_group_id(text(""));
     assert!(wire.call(0, &without_group).results.is_empty());

@@ -13,10 +13,10 @@ use kafka_protocol::messages::{
     FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest,
 };
 use nix::sys::signal::Signal;
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchBuilder, BatchIter, BatchOptions, Codec, CrcCheck, Decompressor, Producer, RecordIter,
 };
-use ringlog_base::metrics::{Counter, Gauge};
+use ringlog_protocol::metrics::{Counter, Gauge};
 
 use crate::broker::{TestBroker, directory};
 use crate::commands::log_files::log;

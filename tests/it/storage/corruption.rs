@@ -6,8 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use nix::sys::signal::Signal;
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
 use crate::eventually;

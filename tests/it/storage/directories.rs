@@ -9,7 +9,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{DeleteTopicsRequest, MetadataRequest};
 use nix::sys::signal::Signal;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 use tempfile::TempDir;
 
 use crate::broker::{TestBroker, directory};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use nix::sys::signal::Signal;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 use ringlog_storage::log::FLUSH_FAILED_PREFIX;
 
 use crate::broker::directory;

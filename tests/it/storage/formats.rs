@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use kafka_protocol::messages::MetadataRequest;
 use nix::sys::signal::Signal;
-use ringlog_base::batch::{BatchBuilder, BatchOptions, Codec, Producer};
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Codec, Producer};
 use tempfile::TempDir;
 
 use crate::broker::directory;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use nix::sys::signal::Signal;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::admin::create_topics::delete;
 use crate::broker::directory;

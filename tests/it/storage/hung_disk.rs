@@ -1,6 +1,6 @@
 //! A disk with many busy partitions stops, and the other disk of the same shard keeps working.
 
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::cluster_harness::wait_for;
 use crate::process::BrokerProcess;

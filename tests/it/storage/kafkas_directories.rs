@@ -13,8 +13,8 @@ use kafka_protocol::messages::create_topics_request::CreateTopicsRequest;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use nix::sys::signal::Signal;
-use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
-use ringlog_base::types::TopicId;
+use ringlog_protocol::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
+use ringlog_protocol::types::TopicId;
 use serde_json::json;
 
 use crate::commands::log_files::log;

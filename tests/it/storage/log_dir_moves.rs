@@ -6,7 +6,7 @@ use kafka_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::admin::create_topics::delete;
 use crate::broker::{TestBroker, directory};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use nix::sys::signal::Signal;
-use ringlog_base::batch::Codec;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::batch::Codec;
+use ringlog_protocol::types::ErrorCode;
 use tempfile::TempDir;
 
 use crate::broker::directory;

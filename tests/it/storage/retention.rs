@@ -1,6 +1,6 @@
 //! Retention as users see it: old records go, what is kept is there, readers below are told.
 
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::eventually;
@@ -153,7 +153,7 @@ fn a_compacted_topic_keeps_everything() {
 
 /// Compacted topics take records with keys only.
 fn timed_with_key() -> bytes::Bytes {
-    use ringlog_base::batch::{BatchBuilder, BatchOptions};
+    use ringlog_protocol::batch::{BatchBuilder, BatchOptions};
     let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
     builder.append(now(), Some(b"key"), Some(b"value"), &[]);
     builder.close()

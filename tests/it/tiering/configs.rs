@@ -7,10 +7,10 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::{AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest};
-use ringlog_base::protocol::from_uuid;
-use ringlog_base::types::AclOperation;
-use ringlog_base::types::ErrorCode::{ClusterAuthorizationFailed, InvalidConfig};
 use ringlog_broker::server::Resource;
+use ringlog_protocol::from_uuid;
+use ringlog_protocol::types::AclOperation;
+use ringlog_protocol::types::ErrorCode::{ClusterAuthorizationFailed, InvalidConfig};
 
 use crate::admin::create_topics::delete;
 use crate::broker::TestBroker;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use nix::sys::signal::Signal::{self, SIGKILL, SIGTERM};
-use ringlog_base::protocol::to_uuid;
-use ringlog_base::types::{ErrorCode, TopicId};
+use ringlog_protocol::to_uuid;
+use ringlog_protocol::types::{ErrorCode, TopicId};
 use tempfile::{NamedTempFile, TempDir};
 
 use crate::broker::directory;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use nix::sys::stat::Mode;
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
 use crate::cluster::replication::with_own_controller;

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ringlog_base::batch::{BatchIter, Codec, CrcCheck};
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::{from_uuid, to_uuid};
-use ringlog_base::types::TopicId;
+use ringlog_protocol::batch::{BatchIter, Codec, CrcCheck};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::TopicId;
+use ringlog_protocol::{from_uuid, to_uuid};
 use serde_json::{Value, json};
 
 use crate::admin::create_topics::delete;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use nix::sys::signal::Signal::SIGTERM;
-use ringlog_formats::log_state::ProducerState;
+use ringlog_log_state::ProducerState;
 
 use crate::broker::directory;
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster};

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{DeleteTopicsRequest, ListOffsetsRequest};
-use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
-use ringlog_base::types::ErrorCode;
+use ringlog_protocol::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
+use ringlog_protocol::types::ErrorCode;
 use tempfile::TempDir;
 
 use crate::broker::{TestBroker, directory};

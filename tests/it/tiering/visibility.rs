@@ -3,8 +3,8 @@
 use std::fs;
 
 use kafka_protocol::messages::DescribeLogDirsRequest;
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::{Api, RemoteLog};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::{Api, RemoteLog};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

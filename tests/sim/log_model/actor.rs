@@ -6,15 +6,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::batch::{
+use ringlog_io::sim::Random;
+use ringlog_io::{Reactor, Task};
+use ringlog_log_state::{MetaProperties, ProducerBatch, SequenceVerdict};
+use ringlog_protocol::batch::{
     BatchBuilder, BatchHeader, BatchOptions, Codec, Compression, HEAD_SIZE, Producer,
 };
-use ringlog_base::types::{
+use ringlog_protocol::types::{
     DirectoryId, KafkaErrorCode, Offset, Timestamp, TopicId, TopicPartition,
 };
-use ringlog_formats::log_state::{MetaProperties, ProducerBatch, SequenceVerdict};
-use ringlog_runtime::io::sim::Random;
-use ringlog_runtime::io::{Reactor, Task};
 use ringlog_storage::log::{
     AppendPlan, BatchToAppend, BrokenRule, CoveragePoints, DirectoryOptions, Log, LogConfig,
     LogDirectory, LogError, OpenLog, ReadOutcome, ReadRequest, TailBudget,

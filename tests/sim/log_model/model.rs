@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
-use ringlog_formats::log_state::{LeaderEpochCache, ProducerBatch, ProducerState};
+use ringlog_log_state::{LeaderEpochCache, ProducerBatch, ProducerState};
+use ringlog_protocol::types::{LeaderEpoch, Offset, Timestamp};
 use ringlog_storage::log::{LogConfig, LogProgress, ReadRequest, TimestampOffset};
 
 /// A batch that was appended.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ringlog_base::batch::{BatchBuilder, BatchOptions};
-use ringlog_base::types::{LeaderEpoch, Offset};
-use ringlog_runtime::io::sim::Random;
-use ringlog_simulator::sim::{Imitation, RegularLoad};
+use ringlog_io::sim::Random;
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions};
+use ringlog_protocol::types::{LeaderEpoch, Offset};
+use ringlog_simulator::{Imitation, RegularLoad};
 use ringlog_storage::log::JournalOptions;
 use ringlog_storage::log::LogConfig;
 

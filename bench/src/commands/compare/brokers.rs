@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use ringlog_launcher::cli::escape_control;
+use ringlog_node_cli::escape_control;
 
 use super::admin;
 use super::kafka::{self, Kafka};

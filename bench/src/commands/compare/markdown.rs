@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use anyhow::{Result, bail};
-use ringlog_launcher::cli::escape_control;
+use ringlog_node_cli::escape_control;
 
 use super::results::Comparison;
 use super::tables::{self, Table};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-use ringlog_launcher::cli::LocalCluster;
+use ringlog_node_cli::LocalCluster;
 
 use super::brokers::merge;
 use super::kafka::{self, Kafka};

@@ -1,7 +1,7 @@
 //! `--html` and `--svg`: the comparison as charts.
 
 use anyhow::{Context, Result};
-use ringlog_launcher::cli::html::{self, Page, RatioBar, Series};
+use ringlog_node_cli::html::{self, Page, RatioBar, Series};
 use serde_json::Value;
 
 use super::figures::Figure;

@@ -9,7 +9,7 @@ use ringlog_client::client::{
     AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
     AclResourceType, Admin, ClientRole,
 };
-use ringlog_settings::security::tls::generate::{Authority, Subject, Validity};
+use ringlog_config::security::tls::generate::{Authority, Subject, Validity};
 
 use super::admin;
 use super::brokers::TOPIC_PREFIX;

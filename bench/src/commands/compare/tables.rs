@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_launcher::cli::escape_control;
+use ringlog_node_cli::escape_control;
 
 use super::results::{Comparison, Row};
 use super::workloads::Workload;

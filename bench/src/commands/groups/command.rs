@@ -6,8 +6,8 @@ use std::fmt::{self, Display, Formatter};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use ringlog_client::client::{ClientOptions, ClientProperties, ClientRole, ClientSecurity};
-use ringlog_launcher::cli::{PropertyArgs, PropertyOption};
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_node_cli::{PropertyArgs, PropertyOption};
 
 use super::commits::{self, CommitsArgs};
 use super::compaction::{self, CompactionArgs};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, value_parser};
-use ringlog_base::types::Monotonic;
 use ringlog_client::client::Connection;
+use ringlog_protocol::types::Monotonic;
 
 use super::command::Figures;
 use super::requests::{Cluster, commit_request};

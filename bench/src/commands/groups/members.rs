@@ -8,14 +8,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use bytes::{BufMut, Bytes};
 use clap::{Args, value_parser};
-use ringlog_base::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ringlog_base::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ringlog_base::protocol::messages::{
+use ringlog_client::client::Connection;
+use ringlog_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ringlog_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ringlog_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
-use ringlog_base::protocol::{Api, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_client::client::Connection;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{Api, StrBytes};
 
 use super::command::Figures;
 use super::requests::{Cluster, commit_request, is_served, text};

@@ -6,13 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use ringlog_base::protocol::messages::offset_commit_request::{
+use ringlog_client::client::{BrokerAddress, Client, ClientOptions, ClientSecurity, Connection};
+use ringlog_io::Reactor;
+use ringlog_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ringlog_base::protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
-use ringlog_base::protocol::{Api, StrBytes};
-use ringlog_client::client::{BrokerAddress, Client, ClientOptions, ClientSecurity, Connection};
-use ringlog_runtime::io::Reactor;
+use ringlog_protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
+use ringlog_protocol::{Api, StrBytes};
 
 use crate::base::interrupt::Interrupt;
 

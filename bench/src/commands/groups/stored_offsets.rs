@@ -8,13 +8,13 @@ use std::time::SystemTime;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
-use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use ringlog_base::protocol::messages::{MetadataRequest, OffsetFetchRequest};
-use ringlog_base::protocol::{Api, coordinator_partition};
-use ringlog_base::types::KafkaErrorCode;
 use ringlog_client::client::{Admin, Connection, NewTopic};
-use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
+use ringlog_protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use ringlog_protocol::messages::{MetadataRequest, OffsetFetchRequest};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{Api, coordinator_partition};
+use ringlog_state::metadata::GROUP_METADATA_TOPIC;
 
 use super::command::Figures;
 use super::requests::{Cluster, commit_request, is_served, text};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use ringlog_client::client::ClientProperties;
-use ringlog_launcher::cli::units::{binary_size, plural, thousands};
+use ringlog_node_cli::units::{binary_size, plural, thousands};
 
 use super::{ReadBack, Run};
 use crate::base::console;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use ringlog_client::client::{Admin, ClientProperties, ClientRole};
-use ringlog_launcher::cli::units::thousands;
-use ringlog_launcher::cli::{PropertyArgs, PropertyOption};
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_node_cli::units::thousands;
+use ringlog_node_cli::{PropertyArgs, PropertyOption};
 
 use super::destination::Destination;
 use super::summary::Summary;

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use ringlog_launcher::cli::units::binary_size;
+use ringlog_node_cli::units::binary_size;
 use tempfile::NamedTempFile;
 
 /// A temporary file beside the target. Opening it first finds a bad path before the recording.

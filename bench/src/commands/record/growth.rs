@@ -8,9 +8,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Result;
-use ringlog_base::types::{Offset, Timestamp};
 use ringlog_client::client::Admin;
-use ringlog_launcher::cli::units::number;
+use ringlog_node_cli::units::number;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::reader::Reading;
 use super::source::{LogEnds, Source};

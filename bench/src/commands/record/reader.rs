@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ringlog_base::batch::BatchView;
-use ringlog_base::types::{Monotonic, Offset};
 use ringlog_client::client::{
     Client, ClientProperties, FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset,
     StartOffset,
 };
+use ringlog_protocol::batch::BatchView;
+use ringlog_protocol::types::{Monotonic, Offset};
 
 use super::source::Source;
 use crate::base::interrupt::Interrupt;

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use anyhow::{Context, Result, ensure};
-use ringlog_base::types::{Offset, Timestamp};
 use ringlog_client::client::{Admin, OffsetSpec, TopicView};
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::reader::INTERRUPTED;
 use crate::base::interrupt::Interrupt;

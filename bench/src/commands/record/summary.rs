@@ -2,8 +2,8 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_base::batch::Codec;
-use ringlog_launcher::cli::units::{number, plural, thousands};
+use ringlog_node_cli::units::{number, plural, thousands};
+use ringlog_protocol::batch::Codec;
 
 use crate::output::report::{line, wrapped_lines};
 use crate::shape::model::{Flow, ProducerKind, Shape, Topic};

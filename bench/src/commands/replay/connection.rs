@@ -14,9 +14,9 @@ use bytes::{Bytes, BytesMut};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::sendfile::sendfile;
-use ringlog_base::protocol::messages::ProduceRequest;
-use ringlog_base::protocol::{FRAME_PREFIX_SIZE, decode_response};
 use ringlog_client::client::BrokerAddress;
+use ringlog_protocol::messages::ProduceRequest;
+use ringlog_protocol::{FRAME_PREFIX_SIZE, decode_response};
 
 use super::requests::{Acknowledged, Prepared, Request, VERSION};
 use crate::measurement::latency_log::LatencyLog;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_launcher::cli::units::{duration, number, thousands};
+use ringlog_node_cli::units::{duration, number, thousands};
 use serde::Serialize;
 
 use crate::environment::host::HostFacts;

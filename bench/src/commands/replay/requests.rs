@@ -9,12 +9,12 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use ringlog_base::batch::{BatchBuilder, BatchOptions};
-use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ringlog_base::protocol::messages::{ProduceRequest, ProduceResponse};
-use ringlog_base::protocol::{StrBytes, encode_request};
-use ringlog_base::types::KafkaErrorCode;
 use ringlog_client::client::BrokerAddress;
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions};
+use ringlog_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_protocol::messages::{ProduceRequest, ProduceResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{StrBytes, encode_request};
 
 use crate::options::replay::ReplayLoad;
 use crate::records::payload::next_random;

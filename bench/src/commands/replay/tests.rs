@@ -1,9 +1,9 @@
 use bytes::BytesMut;
-use ringlog_base::protocol::messages::ProduceResponse;
-use ringlog_base::protocol::messages::produce_response::{
+use ringlog_client::client::BrokerAddress;
+use ringlog_protocol::messages::ProduceResponse;
+use ringlog_protocol::messages::produce_response::{
     PartitionProduceResponse, TopicProduceResponse,
 };
-use ringlog_client::client::BrokerAddress;
 
 use super::command::check_end_offsets;
 use super::connection::take_frame;

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
 use ringlog_client::client::{Acks, ClientProperties};
-use ringlog_launcher::cli::parse_seconds;
+use ringlog_node_cli::parse_seconds;
 
 use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult};
 use super::scales;
@@ -108,7 +108,7 @@ impl SweepArgs {
             self.load.shape.is_none() || self.producers.len() == 1,
             "with --shape, --producers takes one number"
         );
-        let default = [(PARTITIONS_PER_CPU * ringlog_runtime::io::available_cpus().len()) as u32];
+        let default = [(PARTITIONS_PER_CPU * ringlog_io::available_cpus().len()) as u32];
         let partitions = if self.partitions.is_empty() {
             &default[..]
         } else {

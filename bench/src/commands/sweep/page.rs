@@ -1,10 +1,8 @@
 //! The HTML page of a sweep.
 
 use anyhow::Result;
-use ringlog_launcher::cli::html::{
-    self, Figure, LineChart, Page, Scale, Series, StackedBar, Table,
-};
-use ringlog_launcher::cli::units::{duration, number, thousands};
+use ringlog_node_cli::html::{self, Figure, LineChart, Page, Scale, Series, StackedBar, Table};
+use ringlog_node_cli::units::{duration, number, thousands};
 
 use super::report::{COLUMNS, SweepReport, WorkloadResult, run_text};
 use super::search::PRECISION;

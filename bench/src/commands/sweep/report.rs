@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_launcher::cli::units::{duration, number, plural, thousands};
+use ringlog_node_cli::units::{duration, number, plural, thousands};
 
 use super::search::End;
 use crate::environment::host::HostFacts;

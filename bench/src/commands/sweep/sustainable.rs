@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use ringlog_client::client::ClientProperties;
-use ringlog_launcher::cli::units::thousands;
+use ringlog_node_cli::units::thousands;
 
 use super::search::{GROWTH, Limits, Search};
 use crate::base::console;

@@ -12,9 +12,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::Result;
-use ringlog_base::types::Monotonic;
 use ringlog_client::client::{ClientProperties, Producer, ProducerRecord, TopicProducer};
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
+use ringlog_protocol::types::Monotonic;
 
 use super::{ProducePlan, STOP_CHECK_INTERVAL, Tally};
 use crate::clients::failed;

@@ -5,8 +5,8 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ringlog_base::metrics::{Counter, Snapshot};
-use ringlog_base::protocol::Api;
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::{Counter, Snapshot};
 
 use super::report::{REQUESTS, Totals};
 

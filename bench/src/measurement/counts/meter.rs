@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use ringlog_launcher::cli::escape_control;
+use ringlog_node_cli::escape_control;
 
 use super::kernel::Tracepoint;
 use super::report::{CountReport, Totals};

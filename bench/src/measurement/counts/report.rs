@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_launcher::cli::html::{Page, Table};
-use ringlog_launcher::cli::units::thousands;
+use ringlog_node_cli::html::{Page, Table};
+use ringlog_node_cli::units::thousands;
 use serde::Serialize;
 
 /// Counters by their name in the JSON.

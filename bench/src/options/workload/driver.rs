@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use ringlog_client::client::ClientProperties;
-use ringlog_settings::config::{decode_properties, properties};
+use ringlog_config::{decode_properties, properties};
 
 use super::fields::{Fields, integer};
 use crate::base::input_file;

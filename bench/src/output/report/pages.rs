@@ -1,9 +1,9 @@
 //! The HTML pages of `produce`, `e2e`, `consume` and `latency`.
 
 use anyhow::Result;
-use ringlog_launcher::cli::escape_control;
-use ringlog_launcher::cli::html::{self, Figure, LineChart, Page, Scale, Series};
-use ringlog_launcher::cli::units::{duration, number, thousands};
+use ringlog_node_cli::escape_control;
+use ringlog_node_cli::html::{self, Figure, LineChart, Page, Scale, Series};
+use ringlog_node_cli::units::{duration, number, thousands};
 
 use super::sections::{self, Facts, LatencyRow, mb_per_s_points};
 use super::{ConsumeReport, CpuReport, LatencyReport, ProduceReport, RateReport, mode_text};

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_launcher::cli::units::{duration, plural, thousands};
+use ringlog_node_cli::units::{duration, plural, thousands};
 
 use super::{
     ACHIEVED_SHARE_MIN, ProduceReport, change_lines, explanation_lines, host_lines, latency_head,

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use anyhow::Result;
-use ringlog_base::metrics::Stage;
-use ringlog_launcher::cli::html::{self, LineChart, Page, Scale, Series, StackedBar, Table};
-use ringlog_launcher::cli::units::{duration, number, thousands};
+use ringlog_node_cli::html::{self, LineChart, Page, Scale, Series, StackedBar, Table};
+use ringlog_node_cli::units::{duration, number, thousands};
+use ringlog_protocol::metrics::Stage;
 
 use super::{CpuReport, ProduceSettings};
 use crate::environment::host::HostFacts;

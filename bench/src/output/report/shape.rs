@@ -1,8 +1,8 @@
 //! The parts of a report that describe a replayed shape.
 
-use ringlog_launcher::cli::escape_control;
-use ringlog_launcher::cli::html::{Page, Table};
-use ringlog_launcher::cli::units::{duration, number, plural};
+use ringlog_node_cli::escape_control;
+use ringlog_node_cli::html::{Page, Table};
+use ringlog_node_cli::units::{duration, number, plural};
 
 use super::ProduceReport;
 use super::sections::Facts;

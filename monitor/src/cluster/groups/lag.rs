@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringlog_base::types::{NodeId, PartitionIndex};
+use ringlog_protocol::types::{NodeId, PartitionIndex};
 
 use super::requests::{Committed, Listed};
 use crate::cluster::error::KafkaError;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Buf;
 use futures_util::future::{join_all, join4};
-use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use ringlog_base::protocol::messages::{
+use ringlog_client::client::Admin;
+use ringlog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
     OffsetFetchRequest,
 };
-use ringlog_base::types::{NodeId, Offset, PartitionIndex};
-use ringlog_client::client::Admin;
+use ringlog_protocol::types::{NodeId, Offset, PartitionIndex};
 
 use super::share;
 use crate::cluster::bridge::{Bridge, Lane};

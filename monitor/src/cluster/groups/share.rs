@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::messages::describe_share_group_offsets_request as offsets_request;
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::describe_share_group_offsets_request as offsets_request;
+use ringlog_protocol::messages::{
     DescribeShareGroupOffsetsRequest, GroupId, ShareGroupDescribeRequest,
 };
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::response::Response;
-use ringlog_base::protocol::BalanceView;
-use ringlog_base::types::{NodeId, PartitionIndex, TopicPartition};
 use ringlog_client::client::{Admin, ClientError, Election, PartitionChanges};
+use ringlog_protocol::BalanceView;
+use ringlog_protocol::types::{NodeId, PartitionIndex, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Broker, Move, Partition, Snapshot};

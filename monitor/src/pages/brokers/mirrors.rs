@@ -2,8 +2,8 @@
 
 use askama::Template;
 use axum::response::Response;
-use ringlog_base::protocol::{MirrorPartitionView, MirrorView};
 use ringlog_client::client::Admin;
+use ringlog_protocol::{MirrorPartitionView, MirrorView};
 use serde::Serialize;
 
 use crate::web::{Context, Key, Result, Table, format};

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use askama::Template;
 use axum::response::Response;
 use futures_util::future::try_join_all;
-use ringlog_base::types::{Offset, PartitionIndex, TopicPartition};
 use ringlog_client::client::{Admin, GroupError, GroupOffset};
+use ringlog_protocol::types::{Offset, PartitionIndex, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::views::group;

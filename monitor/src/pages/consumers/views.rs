@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::response::Response;
 use axum::routing::{get, post};
-use ringlog_base::types::TopicPartition;
 use ringlog_client::client::Admin;
+use ringlog_protocol::types::TopicPartition;
 use serde::{Deserialize, Serialize};
 
 use super::reset;

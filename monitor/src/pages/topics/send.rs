@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use axum::response::Response;
-use ringlog_base::batch::Header;
-use ringlog_base::types::PartitionIndex;
 use ringlog_client::client::{
     Client, ClientError, Producer, ProducerOptions, ProducerRecord, RecordMetadata,
 };
+use ringlog_protocol::batch::Header;
+use ringlog_protocol::types::PartitionIndex;
 use serde::Deserialize;
 
 use super::changes::user_topic;

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use ringlog_base::types::NodeId;
+use ringlog_protocol::types::NodeId;
 use serde::Serialize;
 
 use super::gauges::Gauges;

@@ -6,9 +6,9 @@
 //! - Flushes and transfers alternate on a disk. If each takes about half of its time, more bytes
 //!   for each flush still raise the rate, so neither is used up.
 
-use ringlog_base::metrics::Work;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::NodeId;
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::Work;
+use ringlog_protocol::types::NodeId;
 
 use super::choice::{Limit, MeasuredDisk, Resource};
 use super::usage::{DiskUsage, LinkUsage, ShardUsage, Usage};

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use ringlog_runtime::io::DeviceCounters;
+use ringlog_io::DeviceCounters;
 use serde_json::{Value, json};
 
 use super::*;

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, NodeId};
-use ringlog_runtime::io::{DeviceCounters, device_name};
+use ringlog_io::{DeviceCounters, device_name};
+use ringlog_protocol::types::{Monotonic, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::profile::disk_load::{OPERATION_SIZE_MAX, Rates};

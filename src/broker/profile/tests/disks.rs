@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use ringlog_base::metrics::{Event, EventKind, FlightRecorder, Work};
-use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_protocol::metrics::{Event, EventKind, FlightRecorder, Work};
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::{SHARD, ms, reporter};
 use crate::profile::blame::Part;

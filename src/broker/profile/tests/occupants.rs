@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ShardId;
+use ringlog_protocol::Api;
+use ringlog_protocol::types::ShardId;
 
 use super::{SHARD, ms, reporter};
 use crate::profile::blame::Part;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringlog_base::metrics::{ShardMetrics, Stage};
+use ringlog_protocol::metrics::{ShardMetrics, Stage};
 use serde_json::json;
 
 use super::{clock, kept, reporter};

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
 use futures_lite::future;
-use ringlog_base::protocol::{FRAME_PREFIX_SIZE, StrBytes};
-use ringlog_base::types::NodeId;
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_runtime::io::{CpuShare, Permit, Priority, Reactor, Semaphore, oneshot};
+use ringlog_io::{CpuShare, Permit, Priority, Reactor, Semaphore, oneshot};
+use ringlog_protocol::types::NodeId;
+use ringlog_protocol::{FRAME_PREFIX_SIZE, StrBytes};
+use ringlog_state::metadata::MetadataImage;
 
 use super::ResponseParts;
 use crate::server::close_reason::CloseReason;
@@ -162,7 +162,7 @@ async fn end_turn(reactor: Reactor, permit: Permit) {
 mod tests {
     use std::time::Duration;
 
-    use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+    use ringlog_io::sim::{MachineId, SimOptions, Simulation};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Records a request's denials and changes in the audit log.
 
-use ringlog_settings::security::acl::AclOperation;
+use ringlog_config::security::acl::AclOperation;
 use serde_json::Value;
 
 use super::Call;

@@ -8,11 +8,11 @@
 
 use std::net::IpAddr;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
-pub(in crate::server) use ringlog_base::types::AclOperation;
-use ringlog_base::types::TopicId;
-use ringlog_settings::security::acl::{CLUSTER_NAME, Requester, ResourceType};
+use ringlog_config::security::acl::{CLUSTER_NAME, Requester, ResourceType};
+use ringlog_protocol::metrics::Counter;
+pub(in crate::server) use ringlog_protocol::types::AclOperation;
+use ringlog_protocol::types::TopicId;
+use ringlog_protocol::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
 
 use super::Call;
 

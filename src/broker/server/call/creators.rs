@@ -1,6 +1,6 @@
 //! Counts what a request's client creates.
 
-use ringlog_machines::coordinator::groups::{GroupCall, creates_group};
+use ringlog_state::coordinator::groups::{GroupCall, creates_group};
 
 use super::Call;
 use crate::server::creators::{Creation, Creator};

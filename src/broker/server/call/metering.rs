@@ -4,10 +4,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::{Api, CheckedBody, FRAME_PREFIX_SIZE};
-use ringlog_machines::metadata::{ClientQuotas, QuotaKind};
-use ringlog_runtime::io::timed;
+use ringlog_io::timed;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::{Api, CheckedBody, FRAME_PREFIX_SIZE};
+use ringlog_state::metadata::{ClientQuotas, QuotaKind};
 
 use super::Call;
 use super::authorization::{AclOperation, Resource};

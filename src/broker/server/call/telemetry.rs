@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::types::KafkaErrorCode;
 use uuid::Uuid;
 
 use super::Call;

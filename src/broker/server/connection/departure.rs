@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::ShardId;
-use ringlog_runtime::io::Reader;
+use ringlog_io::Reader;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::ShardId;
 
 use super::{Connection, ConnectionState};
 use crate::server::close_reason::CloseReason;

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{Counter, Distribution, Stage};
-use ringlog_base::protocol::OnDisconnect;
-use ringlog_runtime::io::Writer;
+use ringlog_io::Writer;
+use ringlog_protocol::OnDisconnect;
+use ringlog_protocol::metrics::{Counter, Distribution, Stage};
 
 use super::{ConnectionState, Queued};
 use crate::server::answer::{ReplyFuture, ResponseParts};

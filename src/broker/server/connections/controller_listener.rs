@@ -6,10 +6,10 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::Counter;
-use ringlog_control::quorum::{AcceptError, KafkaClient};
-use ringlog_runtime::io::Semaphore;
-use ringlog_settings::security::listener::ListenerSecurity;
+use ringlog_config::security::listener::ListenerSecurity;
+use ringlog_controller::quorum::{AcceptError, KafkaClient};
+use ringlog_io::Semaphore;
+use ringlog_protocol::metrics::Counter;
 
 use super::Connections;
 use crate::server::authentication::controller_session;

@@ -7,8 +7,8 @@
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::DetachedConnection;
+use ringlog_io::DetachedConnection;
+use ringlog_protocol::metrics::Counter;
 
 use super::Connections;
 use crate::server::connection::departure::{Departure, Move, Reason, abandon};

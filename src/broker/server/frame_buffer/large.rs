@@ -3,9 +3,9 @@
 use std::io::{ErrorKind, Result};
 
 use bytes::{Buf, Bytes, BytesMut};
-use ringlog_base::protocol::{FRAME_PREFIX_SIZE, ProduceScan, ScannedTopic};
-use ringlog_base::types::{TopicId, TopicIdPartition};
-use ringlog_runtime::io::{Reactor, Reader, ReceiveBuffer};
+use ringlog_io::{Reactor, Reader, ReceiveBuffer};
+use ringlog_protocol::types::{TopicId, TopicIdPartition};
+use ringlog_protocol::{FRAME_PREFIX_SIZE, ProduceScan, ScannedTopic};
 use ringlog_storage::log::{PREDICTED_SIZE_MIN, Positions};
 
 use super::{Frame, FrameBuffer};

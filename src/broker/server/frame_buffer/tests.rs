@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
 
 use super::*;
 

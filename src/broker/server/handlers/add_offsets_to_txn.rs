@@ -3,11 +3,11 @@
 //!
 //! Only the old protocol uses it. It creates `__consumer_offsets` if no group has done so yet.
 
-use ringlog_base::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::transactions::{Partitions, Producer, TransactionCall};
-use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
+use ringlog_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::coordinator::transactions::{Partitions, Producer, TransactionCall};
+use ringlog_state::metadata::GROUP_METADATA_TOPIC;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

@@ -7,14 +7,14 @@
 //! While the markers of the previous transaction are being written, the request waits for up to
 //! 1 s. Only then does it get CONCURRENT_TRANSACTIONS, which Kafka returns at once.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
-use ringlog_base::protocol::messages::add_partitions_to_txn_response::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use ringlog_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
-use ringlog_base::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::metadata::is_internal_topic;
+use ringlog_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::metadata::is_internal_topic;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

@@ -5,9 +5,9 @@
 //! the quorum's leader. A single node rejects it. The response always waits until the new voters
 //! are committed, also if `ack_when_committed` is false.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
-use ringlog_control::quorum::QuorumRequest;
+use ringlog_controller::quorum::QuorumRequest;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use serde_json::json;
 
 use super::cluster_access::{Rejection, code_of};

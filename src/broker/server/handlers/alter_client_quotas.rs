@@ -11,12 +11,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringlog_base::protocol::messages::alter_client_quotas_request::OpData;
-use ringlog_base::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
-use ringlog_base::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::{KafkaErrorCode, Release};
-use ringlog_machines::metadata::{
+use ringlog_protocol::messages::alter_client_quotas_request::OpData;
+use ringlog_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
+use ringlog_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+use ringlog_protocol::types::{KafkaErrorCode, Release};
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::metadata::{
     EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord, canonical_address,
 };
 use serde_json::{Value, json};

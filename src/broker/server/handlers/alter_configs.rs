@@ -8,11 +8,11 @@
 //! If a request lists a resource twice, both entries are rejected. Kafka 4.1 sends no response in
 //! that case.
 
-use ringlog_base::protocol::messages::alter_configs_request::AlterConfigsResource;
-use ringlog_base::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
-use ringlog_base::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_control::controller::{AlterConfigs, AlterResource, ConfigChange};
+use ringlog_controller::{AlterConfigs, AlterResource, ConfigChange};
+use ringlog_protocol::messages::alter_configs_request::AlterConfigsResource;
+use ringlog_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
+use ringlog_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
+use ringlog_protocol::{CheckedBody, StrBytes};
 use serde_json::{Value, json};
 
 use super::cluster_access::Rejection;

@@ -5,22 +5,22 @@
 //! joined the ISR. A null replica list cancels it. From v1, a request can forbid a change of the
 //! replication factor (KIP-860). The timeout and the size limit are those of ElectLeaders.
 //!
-//! With Ringlog's [tagged field](ringlog_base::protocol::balance), it starts or ends a drain,
+//! With Ringlog's [tagged field](ringlog_protocol::balance), it starts or ends a drain,
 //! maintenance or degradation, unpins partitions, or lifts a copy hold, instead.
 //! Another field changes [mirrors].
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::balance::{BalanceChange, TAG};
-use ringlog_base::protocol::messages::alter_partition_reassignments_response::{
+use ringlog_controller::ClusterRequest;
+use ringlog_protocol::balance::{BalanceChange, TAG};
+use ringlog_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
-use ringlog_base::protocol::{CheckedBody, mirror};
-use ringlog_base::types::{KafkaErrorCode, Release};
-use ringlog_control::controller::ClusterRequest;
+use ringlog_protocol::types::{KafkaErrorCode, Release};
+use ringlog_protocol::{CheckedBody, mirror};
 use serde_json::json;
 
 use super::cluster_access::{Outcome, Rejection, bounded, by_topic, code_of};

@@ -13,14 +13,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::alter_replica_log_dirs_response::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
 };
-use ringlog_base::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
+use ringlog_protocol::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
 use serde_json::json;
 
 use super::describe_log_dirs::absolute;

@@ -5,16 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::messages::alter_share_group_offsets_response::{
+use ringlog_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
-use ringlog_base::protocol::messages::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
-};
-use ringlog_base::protocol::{CheckedBody, to_uuid};
-use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::{GroupCall, ShareFailures};
+use ringlog_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
+use ringlog_protocol::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_protocol::{CheckedBody, to_uuid};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::{GroupCall, ShareFailures};
 use serde_json::{Value, json};
 
 use super::group_access::message_of;

@@ -11,19 +11,19 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use ringlog_base::protocol::messages::alter_user_scram_credentials_request as request;
-use ringlog_base::protocol::messages::alter_user_scram_credentials_response as response;
-use ringlog_base::protocol::messages::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_control::controller::Controller;
-use ringlog_machines::metadata::SecurityRecord;
-use ringlog_settings::security::listener::inter_broker_credential;
-use ringlog_settings::security::scram::{
+use ringlog_config::security::listener::inter_broker_credential;
+use ringlog_config::security::scram::{
     ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism,
 };
+use ringlog_controller::Controller;
+use ringlog_protocol::messages::alter_user_scram_credentials_request as request;
+use ringlog_protocol::messages::alter_user_scram_credentials_response as response;
+use ringlog_protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::metadata::SecurityRecord;
 use serde_json::json;
 
 use super::cluster_access::Rejection;

@@ -8,10 +8,10 @@
 //! From v5, a client can name the cluster and node that it expects. It gets REBOOTSTRAP_REQUIRED if
 //! the address now belongs to another one (KIP-1242).
 
-use ringlog_base::metrics::Stage;
-use ringlog_base::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use ringlog_base::protocol::{Api, CheckedBody, api_versions_response, is_client_software_valid};
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use ringlog_protocol::metrics::Stage;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{Api, CheckedBody, api_versions_response, is_client_software_valid};
 
 use crate::profile::kept_client_id;
 use crate::server::answer::ReplyFuture;

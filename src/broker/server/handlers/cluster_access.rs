@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::TopicName;
-use ringlog_base::types::{DirectoryId, KafkaErrorCode, NodeId, Release};
-use ringlog_control::controller::{ClusterReply, ClusterRequest, PartitionResult};
-use ringlog_control::quorum::{QuorumReply, QuorumRequest};
+use ringlog_controller::quorum::{QuorumReply, QuorumRequest};
+use ringlog_controller::{ClusterReply, ClusterRequest, PartitionResult};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::messages::TopicName;
+use ringlog_protocol::types::{DirectoryId, KafkaErrorCode, NodeId, Release};
 use serde_json::Value;
 use uuid::Uuid;
 

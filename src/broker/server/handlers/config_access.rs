@@ -1,9 +1,9 @@
 //! Authorization of configuration resources, shared by the APIs that describe and alter them.
 
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_control::controller::{AlterResource, ConfigChange};
-use ringlog_machines::metadata::ConfigResourceType;
-use ringlog_settings::config::{DeadLetterTopic, StoreKey};
+use ringlog_config::{DeadLetterTopic, StoreKey};
+use ringlog_controller::{AlterResource, ConfigChange};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::metadata::ConfigResourceType;
 use serde_json::{Value, json};
 
 use crate::server::call::Call;

@@ -1,16 +1,14 @@
 //! ConsumerGroupDescribe (69), versions 0-1: returns the epochs, members and assignments of KIP-848
 //! groups. A group of another type gets GROUP_ID_NOT_FOUND.
 
-use ringlog_base::protocol::messages::consumer_group_describe_response::{
+use ringlog_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, TopicPartitions,
 };
-use ringlog_base::protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
-};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use super::group_access::message_of;
 use crate::server::answer::ReplyFuture;

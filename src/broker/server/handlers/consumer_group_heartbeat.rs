@@ -6,13 +6,11 @@
 //! and `\Q...\E` are not supported. A known member can rejoin with epoch 0, which Kafka 4.1 fences
 //! until its session ends.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
-};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use super::group_access::message_of;
 use crate::server::answer::ReplyFuture;

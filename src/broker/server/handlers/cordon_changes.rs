@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::{KafkaErrorCode, NodeId, Release};
-use ringlog_control::controller::{AlterResource, ConfigChange};
-use ringlog_machines::metadata::{ConfigResource, ConfigResourceType};
-use ringlog_settings::config::{CORDONED_LOG_DIRS, VALUE_SIZE_MAX};
+use ringlog_config::{CORDONED_LOG_DIRS, VALUE_SIZE_MAX};
+use ringlog_controller::{AlterResource, ConfigChange};
+use ringlog_protocol::types::{KafkaErrorCode, NodeId, Release};
+use ringlog_state::metadata::{ConfigResource, ConfigResourceType};
 
 use super::cluster_access::Rejection;
 use super::config_access::{APPEND, SET};

@@ -9,15 +9,15 @@
 
 use std::net::IpAddr;
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::create_acls_request::AclCreation;
-use ringlog_base::protocol::messages::create_acls_response::AclCreationResult;
-use ringlog_base::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
-use ringlog_base::types::{KafkaErrorCode, Release};
-use ringlog_machines::metadata::SecurityRecord;
-use ringlog_settings::security::acl::{
+use ringlog_config::security::acl::{
     Acl, AddressRange, CLUSTER_NAME, PatternType, Permission, ResourceType,
 };
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::create_acls_request::AclCreation;
+use ringlog_protocol::messages::create_acls_response::AclCreationResult;
+use ringlog_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+use ringlog_protocol::types::{KafkaErrorCode, Release};
+use ringlog_state::metadata::SecurityRecord;
 use serde_json::Value;
 
 use super::cluster_access::Rejection;

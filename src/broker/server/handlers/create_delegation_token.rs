@@ -9,13 +9,11 @@
 
 use std::sync::Arc;
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{
-    CreateDelegationTokenRequest, CreateDelegationTokenResponse,
-};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::metadata::{DelegationToken, SecurityRecord};
-use ringlog_settings::security::delegation::random_token_id;
+use ringlog_config::security::delegation::random_token_id;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::metadata::{DelegationToken, SecurityRecord};
 use serde_json::json;
 
 use super::cluster_access::{Outcome, Rejection};

@@ -12,14 +12,12 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use ringlog_base::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use ringlog_base::protocol::messages::{
-    CreatePartitionsRequest, CreatePartitionsResponse, TopicName,
-};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_control::controller::{CreatePartitions, CreatePartitionsResult, GrownTopic};
+use ringlog_controller::{CreatePartitions, CreatePartitionsResult, GrownTopic};
+use ringlog_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ringlog_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use ringlog_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
 use serde_json::json;
 
 use crate::server::answer::ReplyFuture;

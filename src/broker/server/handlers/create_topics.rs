@@ -11,15 +11,15 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::messages::create_topics_request::CreatableTopic;
-use ringlog_base::protocol::messages::create_topics_response::{
+use ringlog_config::{RESTORED_FROM, TopicDescription};
+use ringlog_controller::{CreateTopicResult, CreateTopics, ManualAssignment, NewTopic};
+use ringlog_protocol::messages::create_topics_request::CreatableTopic;
+use ringlog_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
 };
-use ringlog_base::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
-use ringlog_base::protocol::{CheckedBody, StrBytes, to_uuid};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_control::controller::{CreateTopicResult, CreateTopics, ManualAssignment, NewTopic};
-use ringlog_settings::config::{RESTORED_FROM, TopicDescription};
+use ringlog_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes, to_uuid};
 use serde_json::json;
 
 use super::config_access::audited_setting;

@@ -4,12 +4,12 @@
 //! response is sent once the removal is durable and this broker enforces it. A filter that would
 //! take the request beyond 10,000 ACLs gets POLICY_VIOLATION and removes nothing.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::delete_acls_response::{
+use ringlog_config::security::acl::Acl;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::delete_acls_response::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl,
 };
-use ringlog_base::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
-use ringlog_settings::security::acl::Acl;
+use ringlog_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use serde_json::json;
 
 use super::security_access::{acl_details, acl_filter, error_fields, text};

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::delete_groups_response::DeletableGroupResult;
-use ringlog_base::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::delete_groups_response::DeletableGroupResult;
+use ringlog_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
+use ringlog_state::coordinator::groups::GroupCall;
 use serde_json::Value;
 
 use super::group_access::message_of;

@@ -11,13 +11,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::delete_records_response::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
-use ringlog_base::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
-use ringlog_base::types::{KafkaErrorCode, Offset, TopicIdPartition};
-use ringlog_machines::metadata::is_internal_topic;
+use ringlog_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
+use ringlog_protocol::types::{KafkaErrorCode, Offset, TopicIdPartition};
+use ringlog_state::metadata::is_internal_topic;
 use serde_json::json;
 
 use crate::server::answer::ReplyFuture;

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
     delete_share_group_offsets_response,
 };
-use ringlog_base::protocol::{CheckedBody, to_uuid};
-use ringlog_base::types::{TopicId, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::{GroupCall, ShareFailures};
+use ringlog_protocol::types::{TopicId, TopicIdPartition};
+use ringlog_protocol::{CheckedBody, to_uuid};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::{GroupCall, ShareFailures};
 use serde_json::{Value, json};
 
 use super::group_access::{message_of, topic_denied};

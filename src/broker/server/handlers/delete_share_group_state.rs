@@ -1,8 +1,8 @@
 //! DeleteShareGroupState (86), version 0: deletes the state of share partitions. Group coordinators
 //! send it.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::DeleteShareGroupStateRequest;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::DeleteShareGroupStateRequest;
 
 use super::share_access::serve;
 use crate::server::answer::ReplyFuture;

@@ -4,11 +4,11 @@
 //! removed afterwards. Requests are rejected if `delete.topic.enable` is false. With a `timeout_ms`
 //! of 0 or less, the request fails with REQUEST_TIMED_OUT and changes nothing, as in Kafka.
 
-use ringlog_base::protocol::messages::delete_topics_response::DeletableTopicResult;
-use ringlog_base::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
-use ringlog_base::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
-use ringlog_base::types::{KafkaErrorCode, TopicId};
-use ringlog_control::controller::{DeleteTopicResult, DeleteTopics, TopicReference};
+use ringlog_controller::{DeleteTopicResult, DeleteTopics, TopicReference};
+use ringlog_protocol::messages::delete_topics_response::DeletableTopicResult;
+use ringlog_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+use ringlog_protocol::types::{KafkaErrorCode, TopicId};
+use ringlog_protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
 use serde_json::json;
 
 use crate::server::answer::ReplyFuture;

@@ -3,12 +3,10 @@
 //! It requires DESCRIBE on the cluster. A broker without an authorizer returns SECURITY_DISABLED.
 //! A filter with an unknown code matches nothing.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::describe_acls_response::{
-    AclDescription, DescribeAclsResource,
-};
-use ringlog_base::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
-use ringlog_settings::security::acl::Acl;
+use ringlog_config::security::acl::Acl;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use ringlog_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
 use super::security_access::{Checked, acl_filter, text};
 use crate::server::answer::ReplyFuture;

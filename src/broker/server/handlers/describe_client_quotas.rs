@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::messages::describe_client_quotas_request::ComponentData;
-use ringlog_base::protocol::messages::describe_client_quotas_response::{
+use ringlog_protocol::messages::describe_client_quotas_request::ComponentData;
+use ringlog_protocol::messages::describe_client_quotas_response::{
     EntityData, EntryData, ValueData,
 };
-use ringlog_base::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::metadata::{
+use ringlog_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::metadata::{
     CLIENT_ID_ENTITY, IP_ENTITY, QuotaEntity, USER_ENTITY, canonical_address,
 };
 

@@ -8,11 +8,11 @@
 //! The controller listener serves endpoint type 2 instead, which as in Kafka needs ALTER on the
 //! cluster. It lists the voters and the node itself, with the quorum's leader as the controller.
 
-use ringlog_base::protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use ringlog_base::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
-use ringlog_base::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_clients::client::{COPY_HOLD_TAG, DEGRADED_TAG, IMPAIRED_TAG};
+use ringlog_client::client::{COPY_HOLD_TAG, DEGRADED_TAG, IMPAIRED_TAG};
+use ringlog_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use ringlog_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
 
 use super::cluster_access::Rejection;
 use super::topology::{NO_BROKER, Topology};

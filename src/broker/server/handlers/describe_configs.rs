@@ -17,21 +17,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::Stage;
-use ringlog_base::protocol::messages::DescribeConfigsRequest;
-use ringlog_base::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ringlog_base::protocol::messages::describe_configs_response::{
-    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
-};
-use ringlog_base::protocol::{CheckedBody, StrBytes, encode_described_configs};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_clients::client::BOUND_METRICS_LISTENER;
-use ringlog_machines::metadata::{
-    ConfigResource, ConfigResourceType, MetadataImage, validate_topic_name,
-};
-use ringlog_settings::config::{
+use ringlog_client::client::BOUND_METRICS_LISTENER;
+use ringlog_config::{
     BrokerLevel, ConfigSource, Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription,
     client_metrics, group_overrides,
+};
+use ringlog_protocol::messages::DescribeConfigsRequest;
+use ringlog_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ringlog_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use ringlog_protocol::metrics::Stage;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes, encode_described_configs};
+use ringlog_state::metadata::{
+    ConfigResource, ConfigResourceType, MetadataImage, validate_topic_name,
 };
 
 use super::config_access::{self, BROKER_LOGGER};

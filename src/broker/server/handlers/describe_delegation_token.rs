@@ -7,15 +7,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::describe_delegation_token_response::{
+use ringlog_config::security::delegation::TokenKey;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
-use ringlog_base::protocol::messages::{
-    DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
-};
-use ringlog_machines::metadata::DelegationToken;
-use ringlog_settings::security::delegation::TokenKey;
+use ringlog_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
+use ringlog_state::metadata::DelegationToken;
 
 use super::security_access::{Checked, text};
 use super::token_access::principal_fields;

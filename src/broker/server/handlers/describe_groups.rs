@@ -2,12 +2,12 @@
 //!
 //! An unknown group or one of another type has the state `Dead`, and from v6 GROUP_ID_NOT_FOUND.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::describe_groups_response::DescribedGroup;
-use ringlog_base::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::describe_groups_response::DescribedGroup;
+use ringlog_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use super::group_access::message_of;
 use crate::server::answer::ReplyFuture;

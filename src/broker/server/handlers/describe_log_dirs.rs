@@ -9,20 +9,18 @@
 //! its lag behind the current log.
 //!
 //! From v2, each partition of a tiered topic has its remote size in a tagged field that Kafka lacks
-//! (`src/base/protocol/remote_log.rs`). The partition's size counts only the local segments.
+//! (`src/protocol/remote_log.rs`). The partition's size counts only the local segments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use ringlog_base::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use ringlog_base::protocol::messages::describe_log_dirs_response::{
+use ringlog_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use ringlog_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use ringlog_base::protocol::messages::{
-    DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName,
-};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_protocol::{CheckedBody, StrBytes};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

@@ -8,17 +8,15 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::protocol::messages::describe_producers_request::TopicRequest;
-use ringlog_base::protocol::messages::describe_producers_response::{
+use ringlog_log_state::ProducerEntry;
+use ringlog_protocol::messages::describe_producers_request::TopicRequest;
+use ringlog_protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
 };
-use ringlog_base::protocol::messages::{
-    DescribeProducersRequest, DescribeProducersResponse, ProducerId,
-};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_formats::log_state::ProducerEntry;
-use ringlog_machines::metadata::validate_topic_name;
+use ringlog_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::metadata::validate_topic_name;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

@@ -5,16 +5,16 @@
 //! offsets count Raft entries. A single node describes itself as the only voter. A request for
 //! anything but partition 0 of `__cluster_metadata` gets UNKNOWN_TOPIC_OR_PARTITION.
 
-use ringlog_base::protocol::messages::describe_quorum_response::{
+use ringlog_controller::quorum::{self, QuorumDescription, QuorumReply, QuorumRequest};
+use ringlog_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::{
     BrokerId, DescribeQuorumRequest, DescribeQuorumResponse, TopicName,
 };
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_control::quorum::{self, QuorumDescription, QuorumReply, QuorumRequest};
-use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::metadata::CLUSTER_METADATA_TOPIC;
 use uuid::Uuid;
 
 use crate::server::answer::ReplyFuture;

@@ -7,20 +7,20 @@
 //! From v1, a partition has its lag (KIP-1226): the unfinished offsets below the high watermark. It
 //! is -1 if the partition's leader does not respond within 5 seconds.
 
-use ringlog_base::protocol::messages::describe_share_group_offsets_response::{
+use ringlog_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group,
     DescribeShareGroupOffsetsResponsePartition as Partition,
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, TopicName,
     describe_share_group_offsets_request,
 };
-use ringlog_base::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
-use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::GroupCall;
-use ringlog_machines::coordinator::share::ShareStateCall;
+use ringlog_protocol::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::GroupCall;
+use ringlog_state::coordinator::share::ShareStateCall;
 
 use super::group_access::{message_of, topic_denied};
 use crate::server::answer::ReplyFuture;

@@ -10,15 +10,15 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::protocol::messages::describe_topic_partitions_response::{
+use ringlog_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
 };
-use ringlog_base::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, to_uuid};
-use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
-use ringlog_machines::metadata::{
+use ringlog_protocol::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, to_uuid};
+use ringlog_state::metadata::{
     CursorError, PagedTopic, PartitionImage, TopicCursor, TopicPage, is_internal_topic,
     validate_topic_name,
 };

@@ -3,11 +3,11 @@
 //! Topics that the client may not describe are left out. A transaction that is ending lists all of
 //! its partitions; Kafka lists only those whose markers are still missing.
 
-use ringlog_base::protocol::messages::describe_transactions_response::TransactionState;
-use ringlog_base::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::transactions::{TransactionCall, TransactionResponse};
+use ringlog_protocol::messages::describe_transactions_response::TransactionState;
+use ringlog_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::coordinator::transactions::{TransactionCall, TransactionResponse};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

@@ -5,16 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::describe_user_scram_credentials_response::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult as UserResult,
 };
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::{
     DescribeUserScramCredentialsRequest as Request,
     DescribeUserScramCredentialsResponse as Response,
 };
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::metadata::SecurityState;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::metadata::SecurityState;
 
 use super::cluster_access::bounded;
 use super::security_access::{Checked, text};

@@ -9,12 +9,10 @@
 //! as in Kafka. A request that names more than about 100,000 partitions, or fewer with long topic
 //! names, gets POLICY_VIOLATION.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::elect_leaders_response::{
-    PartitionResult, ReplicaElectionResult,
-};
-use ringlog_base::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
-use ringlog_control::controller::ClusterRequest;
+use ringlog_controller::ClusterRequest;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
+use ringlog_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use serde_json::json;
 
 use super::cluster_access::{Rejection, bounded, by_topic};

@@ -9,10 +9,10 @@
 //!
 //! A commit that a promoted mirror's source has completed succeeds again, and changes nothing.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{EndTxnRequest, EndTxnResponse};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::transactions::{Producer, TransactionCall};
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{EndTxnRequest, EndTxnResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::transactions::{Producer, TransactionCall};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

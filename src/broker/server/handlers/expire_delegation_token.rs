@@ -3,10 +3,8 @@
 //! Its owner and its renewers may do so. A negative period removes it. As in Kafka, open
 //! connections keep their sessions, which end at the expiry time that they were given.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{
-    ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
-};
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
 use super::token_access::ExpiryChange;
 use crate::server::answer::ReplyFuture;

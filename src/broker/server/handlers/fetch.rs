@@ -34,18 +34,18 @@
 //! Under a `consumer_byte_rate` quota, a response holds at most one quota window of records, or one
 //! batch. A full fetch from a client that already exceeds its quota gets an empty response.
 
-use ringlog_base::protocol::messages::fetch_request::FetchPartition;
-use ringlog_base::protocol::messages::fetch_response::{
+use ringlog_protocol::messages::fetch_request::FetchPartition;
+use ringlog_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint,
 };
-use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
-use ringlog_base::protocol::replication_stream::Greeting;
-use ringlog_base::protocol::speed_test::{self, SpeedTest};
-use ringlog_base::protocol::{
+use ringlog_protocol::messages::{FetchRequest, FetchResponse};
+use ringlog_protocol::replication_stream::Greeting;
+use ringlog_protocol::speed_test::{self, SpeedTest};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_protocol::{
     CheckedBody, FetchResponseBody, PartitionTags, ResponsePartition, ResponseTopic, from_uuid,
 };
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_machines::fetch_session::{FetchContext, PartitionSummary};
+use ringlog_state::fetch_session::{FetchContext, PartitionSummary};
 
 use super::fetch_reading::{READ_COMMITTED, Reading, read_enough};
 use super::topology::LeaderHints;

@@ -5,7 +5,7 @@
 //! divided equally, so that one large backlog cannot starve the others. Only the first direct read
 //! may be shortened, because a shorter read discards part of what was read ahead for it.
 
-use ringlog_base::types::TopicIdPartition;
+use ringlog_protocol::types::TopicIdPartition;
 use ringlog_storage::log::COLD_READ_SIZE;
 
 use crate::server::node::Node;

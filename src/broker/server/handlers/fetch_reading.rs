@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{Counter, Stage};
-use ringlog_base::protocol::from_uuid;
-use ringlog_base::protocol::messages::FetchRequest;
-use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ringlog_base::types::{KafkaErrorCode, Monotonic, ShardId, TopicIdPartition};
-use ringlog_machines::fetch_session::IncrementalFetch;
-use ringlog_machines::partition::Isolation;
-use ringlog_runtime::io::Notified;
+use ringlog_io::Notified;
+use ringlog_protocol::from_uuid;
+use ringlog_protocol::messages::FetchRequest;
+use ringlog_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_protocol::metrics::{Counter, Stage};
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic, ShardId, TopicIdPartition};
+use ringlog_state::fetch_session::IncrementalFetch;
+use ringlog_state::partition::Isolation;
 use ringlog_storage::log::{COLD_READ_SIZE, FILL_TIME_MAX};
 
 use super::fetch_plan::{DiskPlan, held_size_max};

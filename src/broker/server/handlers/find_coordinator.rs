@@ -13,13 +13,13 @@
 //!
 //! A coordinator also names its shard if the request has the tagged field 10000.
 
-use ringlog_base::protocol::messages::find_coordinator_response::Coordinator;
-use ringlog_base::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes, coordinator_partition};
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_clients::client::OWNER_SHARD_TAG;
-use ringlog_machines::coordinator::share::SharePartitionKey;
-use ringlog_machines::metadata::{
+use ringlog_client::client::OWNER_SHARD_TAG;
+use ringlog_protocol::messages::find_coordinator_response::Coordinator;
+use ringlog_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_protocol::{CheckedBody, StrBytes, coordinator_partition};
+use ringlog_state::coordinator::share::SharePartitionKey;
+use ringlog_state::metadata::{
     GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
 };
 

@@ -5,10 +5,10 @@
 //! UNSUPPORTED_VERSION. As in Kafka, it needs no permission. Unlike Kafka, it offers no
 //! compression.
 
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
 };
-use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_protocol::{CheckedBody, StrBytes};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

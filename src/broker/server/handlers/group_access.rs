@@ -5,14 +5,14 @@ use std::future::Future;
 use std::sync::Arc;
 
 use kafka_protocol::protocol::Encodable;
-use ringlog_base::protocol::messages::TopicName;
-use ringlog_base::protocol::{Api, StrBytes, from_uuid};
-use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::{
+use ringlog_protocol::messages::TopicName;
+use ringlog_protocol::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_protocol::{Api, StrBytes, from_uuid};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::{
     Client, GroupCall, GroupRequest, GroupResponse, Subscriber,
 };
-use ringlog_machines::coordinator::share::unknown_partition;
+use ringlog_state::coordinator::share::unknown_partition;
 
 use crate::server::call::Call;
 use crate::server::call::authorization::{AclOperation, Resource};

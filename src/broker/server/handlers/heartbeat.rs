@@ -2,10 +2,10 @@
 //!
 //! As in Kafka, it succeeds while the coordinator is loading.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

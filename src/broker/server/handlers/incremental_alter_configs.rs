@@ -16,13 +16,11 @@
 //!
 //! At most 100 subscriptions to client metrics can exist (KIP-714).
 
-use ringlog_base::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
-use ringlog_base::protocol::messages::incremental_alter_configs_response as response;
-use ringlog_base::protocol::messages::{
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_control::controller::{AlterConfigs, AlterResource, ConfigChange, ConfigOperation};
+use ringlog_controller::{AlterConfigs, AlterResource, ConfigChange, ConfigOperation};
+use ringlog_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
+use ringlog_protocol::messages::incremental_alter_configs_response as response;
+use ringlog_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+use ringlog_protocol::{CheckedBody, StrBytes};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

@@ -14,10 +14,10 @@
 //! of idempotent producers also get it while producer state is at its limit. An isolated broker
 //! closes an idempotent producer's connection instead, so that it asks another broker.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::transactions::{Producer, TransactionCall};
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::transactions::{Producer, TransactionCall};
 
 use super::topology::Topology;
 use crate::server::answer::ReplyFuture;

@@ -4,8 +4,8 @@
 //! A request with the stored state epoch changes nothing if its start offset is -1 or the one that
 //! began the epoch. Kafka replaces the state again, so a late retry loses progress there.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::InitializeShareGroupStateRequest;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::InitializeShareGroupStateRequest;
 
 use super::share_access::serve;
 use crate::server::answer::ReplyFuture;

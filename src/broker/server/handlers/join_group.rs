@@ -5,9 +5,9 @@
 //! members (KIP-345, KIP-814) and any protocol type are supported. A member can offer 64 protocols.
 //! A member that would exceed `group.max.size` or a memory limit gets GROUP_MAX_SIZE_REACHED.
 
-use ringlog_base::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::coordinator::groups::GroupCall;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

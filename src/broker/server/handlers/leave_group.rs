@@ -2,10 +2,10 @@
 //!
 //! From v3, a request can name several members, and static members by their instance IDs.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::leave_group_request::MemberIdentity;
-use ringlog_base::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::leave_group_request::MemberIdentity;
+use ringlog_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
+use ringlog_state::coordinator::groups::GroupCall;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

@@ -5,11 +5,11 @@
 //! settings, optionally filtered by type. A type that Kafka does not define fails the whole request
 //! with UNSUPPORTED_VERSION, as in Kafka.
 
-use ringlog_base::protocol::messages::list_config_resources_response::ConfigResource;
-use ringlog_base::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::metadata::ConfigResourceType;
+use ringlog_protocol::messages::list_config_resources_response::ConfigResource;
+use ringlog_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::metadata::ConfigResourceType;
 
 use super::config_access::{BROKER_LOGGER, CLIENT_METRICS};
 use crate::server::answer::{ReplyFuture, ResponseParts};

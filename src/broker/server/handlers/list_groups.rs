@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::protocol::messages::list_groups_response::ListedGroup;
-use ringlog_base::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::messages::list_groups_response::ListedGroup;
+use ringlog_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

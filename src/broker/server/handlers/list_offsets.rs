@@ -26,14 +26,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::list_offsets_request::ListOffsetsPartition;
-use ringlog_base::protocol::messages::list_offsets_response::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::list_offsets_request::ListOffsetsPartition;
+use ringlog_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ringlog_base::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_machines::partition::{Isolation, OffsetSpec};
+use ringlog_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_state::partition::{Isolation, OffsetSpec};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

@@ -4,22 +4,22 @@
 //! from its own copy of the metadata, which includes every change that was requested through it.
 //! Kafka asks the controller.
 //!
-//! Ringlog's [tagged field](ringlog_base::protocol::balance) also asks for the balancer's plan.
+//! Ringlog's [tagged field](ringlog_protocol::balance) also asks for the balancer's plan.
 //! Another field asks about [mirrors] instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringlog_base::protocol::balance::TAG;
-use ringlog_base::protocol::messages::list_partition_reassignments_response::{
+use ringlog_controller::{ClusterReply, ClusterRequest};
+use ringlog_protocol::balance::TAG;
+use ringlog_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
-use ringlog_base::protocol::{CheckedBody, StrBytes, mirror};
-use ringlog_base::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
-use ringlog_control::controller::{ClusterReply, ClusterRequest};
-use ringlog_machines::metadata::{MetadataImage, TopicImage};
+use ringlog_protocol::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
+use ringlog_protocol::{CheckedBody, StrBytes, mirror};
+use ringlog_state::metadata::{MetadataImage, TopicImage};
 
 use super::mirrors;
 use super::topology::broker_ids;

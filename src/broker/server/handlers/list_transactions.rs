@@ -5,15 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::protocol::messages::list_transactions_response::TransactionState;
-use ringlog_base::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::transactions::{
+use ringlog_protocol::messages::list_transactions_response::TransactionState;
+use ringlog_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::coordinator::transactions::{
     STATE_NAMES, Summary, TransactionCall, TransactionResponse,
 };
-use ringlog_machines::coordinator::{NamePattern, WORK_PER_SLICE};
-use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
+use ringlog_state::coordinator::{NamePattern, WORK_PER_SLICE};
+use ringlog_state::metadata::TRANSACTION_STATE_TOPIC;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

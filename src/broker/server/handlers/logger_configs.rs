@@ -2,11 +2,11 @@
 
 use std::sync::MutexGuard;
 
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ringlog_base::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use ringlog_base::types::{KafkaErrorCode, NodeId};
-use ringlog_control::controller::{AlterResource, ConfigChange, ConfigOperation};
+use ringlog_controller::{AlterResource, ConfigChange, ConfigOperation};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ringlog_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ringlog_protocol::types::{KafkaErrorCode, NodeId};
 
 use super::cluster_access::Rejection;
 use super::config_access::{DELETE, SET};

@@ -20,17 +20,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ringlog_base::metrics::{Counter, Stage};
-use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
-use ringlog_base::protocol::messages::metadata_response::{
+use ringlog_protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use ringlog_base::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
-use ringlog_base::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, from_uuid, to_uuid};
-use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
-use ringlog_machines::metadata::{
-    PartitionImage, TopicImage, is_internal_topic, validate_topic_name,
-};
+use ringlog_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
+use ringlog_protocol::metrics::{Counter, Stage};
+use ringlog_protocol::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, from_uuid, to_uuid};
+use ringlog_state::metadata::{PartitionImage, TopicImage, is_internal_topic, validate_topic_name};
 
 use super::topology::{NO_BROKER, NoLeader, Topology, broker_ids};
 use crate::server::answer::metadata_listings::ListingKey;

@@ -1,4 +1,4 @@
-//! Ringlog's [tagged field](ringlog_base::protocol::mirror) for mirrors.
+//! Ringlog's [tagged field](ringlog_protocol::mirror) for mirrors.
 //!
 //! A query needs DESCRIBE on the cluster, and a command ALTER. Those between brokers need
 //! CLUSTER_ACTION instead.
@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ringlog_base::protocol::messages::{
+use ringlog_controller::MirrorRejection;
+use ringlog_protocol::messages::{
     AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse,
 };
-use ringlog_base::protocol::mirror::{MirrorAction, MirrorCommand, MirrorQuery, MirrorUpdate, TAG};
-use ringlog_base::types::Release;
-use ringlog_control::controller::MirrorRejection;
+use ringlog_protocol::mirror::{MirrorAction, MirrorCommand, MirrorQuery, MirrorUpdate, TAG};
+use ringlog_protocol::types::Release;
 use serde_json::json;
 
 use super::cluster_access::{Rejection, code_of};

@@ -4,14 +4,14 @@
 //! The offsets of one request are stored atomically. A request of more than 8 MiB of records, and a
 //! new offset beyond `group.coordinator.memory.bytes`, get INVALID_COMMIT_OFFSET_SIZE.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
-use ringlog_base::protocol::messages::offset_commit_response::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use ringlog_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use ringlog_base::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

@@ -1,14 +1,14 @@
 //! OffsetDelete (47), version 0: deletes a group's offsets of topics to which no member subscribes
 //! (KIP-496).
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
-use ringlog_base::protocol::messages::offset_delete_response::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
+use ringlog_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use ringlog_base::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::groups::GroupCall;
 use serde_json::{Value, json};
 
 use crate::server::answer::ReplyFuture;

@@ -4,18 +4,18 @@
 //! groups (KIP-709). With `require_stable` (v7), a partition for which an open transaction has
 //! written an offset gets UNSTABLE_OFFSET_COMMIT (KIP-447). From v10, topics are given by ID.
 
-use ringlog_base::protocol::messages::offset_fetch_request::{
+use ringlog_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use ringlog_base::protocol::messages::offset_fetch_response::{
+use ringlog_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
-use ringlog_base::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
-use ringlog_base::protocol::{CheckedBody, to_uuid};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, to_uuid};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

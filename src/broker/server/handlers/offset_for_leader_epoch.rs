@@ -4,13 +4,13 @@
 //! The response gives the largest epoch that does not exceed the requested one, and the offset at
 //! which the next epoch starts or the log ends. Both are -1 if the log has no such epoch.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
-use ringlog_base::protocol::messages::offset_for_leader_epoch_response::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
+use ringlog_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
-use ringlog_base::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

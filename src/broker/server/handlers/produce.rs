@@ -37,22 +37,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchError, BatchHeader, Codec, Decompressor, ProduceLimits, ValidatedBatch, Validation,
     faulty_records, validate_in_place, validate_within,
 };
-use ringlog_base::metrics::Stage;
-use ringlog_base::protocol::messages::produce_response::{
+use ringlog_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
 };
-use ringlog_base::protocol::{
-    AppendedPartition, CheckedBody, ProduceBody, ProduceResponseWriter, ProduceTopic, StrBytes,
-};
-use ringlog_base::types::{
+use ringlog_protocol::metrics::Stage;
+use ringlog_protocol::types::{
     KafkaErrorCode, Monotonic, PartitionIndex, TopicIdPartition, error_name,
 };
-use ringlog_machines::metadata::is_internal_topic;
-use ringlog_machines::partition::{Isolation, OffsetSpec};
+use ringlog_protocol::{
+    AppendedPartition, CheckedBody, ProduceBody, ProduceResponseWriter, ProduceTopic, StrBytes,
+};
+use ringlog_state::metadata::is_internal_topic;
+use ringlog_state::partition::{Isolation, OffsetSpec};
 
 use super::produce_transaction::{report, transaction_of};
 use super::topology::LeaderHints;

@@ -1,7 +1,7 @@
 //! The transactional part of the Produce handler: authorization and error codes.
 
-use ringlog_base::protocol::ProduceBody;
-use ringlog_base::types::{KafkaErrorCode, error_name};
+use ringlog_protocol::ProduceBody;
+use ringlog_protocol::types::{KafkaErrorCode, error_name};
 
 use crate::server::call::Call;
 use crate::server::call::authorization::{AclOperation, Resource};

@@ -4,8 +4,8 @@
 //! latency, throttle time and buffer use of at most 4,096 clients, and discards other metrics.
 //! Unlike Kafka, it reads null metrics as empty.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

@@ -1,8 +1,8 @@
 //! ReadShareGroupState (84), version 0: returns the state of share partitions to their leader, and
 //! fences the leaders of earlier epochs.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::ReadShareGroupStateRequest;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::ReadShareGroupStateRequest;
 
 use super::share_access::serve;
 use crate::server::answer::ReplyFuture;

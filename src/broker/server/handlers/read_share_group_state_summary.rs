@@ -2,8 +2,8 @@
 //! partitions, and from v1 the number of later offsets that are finished (KIP-1226). A partition
 //! without state has the start offset -1.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::ReadShareGroupStateSummaryRequest;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::ReadShareGroupStateSummaryRequest;
 
 use super::share_access::serve;
 use crate::server::answer::ReplyFuture;

@@ -3,9 +3,9 @@
 //! The request names the voter by its node ID and directory ID, which DescribeQuorum returns. Any
 //! broker forwards it to the quorum's leader. A single node rejects it.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
-use ringlog_control::quorum::QuorumRequest;
+use ringlog_controller::quorum::QuorumRequest;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use serde_json::json;
 
 use super::cluster_access::code_of;

@@ -3,8 +3,8 @@
 //! Its owner and its renewers may do so, by at most `delegation.token.expiry.time.ms` from now and
 //! never beyond its maximum lifetime.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
 use super::token_access::ExpiryChange;
 use crate::server::answer::ReplyFuture;

@@ -1,8 +1,8 @@
 //! Shows the values that the replication settings have while they are not set. They depend on the
 //! cluster, so the table of keys cannot give them.
 
-use ringlog_machines::metadata::{DEFAULT_FACTOR_KEY, MIN_ISR_KEY, MetadataImage};
-use ringlog_settings::config::{Described, Settings};
+use ringlog_config::{Described, Settings};
+use ringlog_state::metadata::{DEFAULT_FACTOR_KEY, MIN_ISR_KEY, MetadataImage};
 
 /// Corrects the description of a topic with this replication factor.
 pub(super) fn show_for_topic(image: &MetadataImage, factor: usize, described: &mut [Described]) {

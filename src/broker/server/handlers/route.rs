@@ -1,9 +1,9 @@
 //! Maps every API to its handler.
 
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
-use ringlog_base::metrics::Stage;
-use ringlog_base::protocol::{APIS, Api, CheckedBody};
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::metrics::Stage;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{APIS, Api, CheckedBody};
 
 use super::{api_versions, describe_cluster, produce, sasl_authenticate};
 use crate::server::answer::{ReplyFuture, ResponseParts, ready};

@@ -8,9 +8,9 @@
 //! the connection closes. If the broker itself is at fault, it only closes, so that the client
 //! retries. On an authenticated connection the response is ILLEGAL_SASL_STATE.
 
-use ringlog_base::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::authentication::{delayed, step};

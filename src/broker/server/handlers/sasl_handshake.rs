@@ -8,9 +8,9 @@
 //! any other authenticated connection, and on a listener without SASL, the response is
 //! ILLEGAL_SASL_STATE.
 
-use ringlog_base::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::authentication::{delayed, reject};

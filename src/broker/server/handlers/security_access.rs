@@ -2,16 +2,16 @@
 //! the controller, and the conversion of ACL fields.
 
 use kafka_protocol::protocol::Encodable;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_control::controller::{
+use ringlog_config::security::acl::{
+    Acl, AclFilter, PatternFilter, PatternType, Permission, ResourceType,
+};
+use ringlog_controller::{
     ClusterReply, ClusterRequest, SECURITY_CHANGES_MAX, SECURITY_CHANGES_SIZE_MAX,
     SECURITY_NAME_SIZE_MAX, SecurityRequest, SecurityResult,
 };
-use ringlog_machines::metadata::{MetadataRecord, SecurityRecord};
-use ringlog_settings::security::acl::{
-    Acl, AclFilter, PatternFilter, PatternType, Permission, ResourceType,
-};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::metadata::{MetadataRecord, SecurityRecord};
 use serde_json::{Value, json};
 
 use super::cluster_access::Rejection;

@@ -1,9 +1,9 @@
 //! Shared code of the five share-state handlers.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::share::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::share::{
     SharePartitionKey, ShareStateRequest, StateApi, StateBatch,
 };
 

@@ -9,14 +9,14 @@
 //! Epoch -1 closes the share session and releases the member's other records. Epoch 0 returns
 //! INVALID_SHARE_SESSION_EPOCH, because only ShareFetch opens a session.
 
-use ringlog_base::metrics::Stage;
-use ringlog_base::protocol::messages::share_acknowledge_response::{
+use ringlog_protocol::messages::share_acknowledge_response::{
     NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
-use ringlog_base::protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
-use ringlog_base::protocol::{CheckedBody, from_uuid, to_uuid};
-use ringlog_base::types::TopicIdPartition;
-use ringlog_machines::share_partition::SessionRequest;
+use ringlog_protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+use ringlog_protocol::metrics::Stage;
+use ringlog_protocol::types::TopicIdPartition;
+use ringlog_protocol::{CheckedBody, from_uuid, to_uuid};
+use ringlog_state::share_partition::SessionRequest;
 
 use super::group_access::message_of;
 use super::share_requests::{self, AcknowledgeResults, AcknowledgementBatches, leader_for};

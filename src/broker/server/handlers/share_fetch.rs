@@ -28,18 +28,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{Counter, Stage};
-use ringlog_base::protocol::messages::share_fetch_response::{
+use ringlog_config::ShareGroupSettings;
+use ringlog_protocol::messages::share_fetch_response::{
     AcquiredRecords as AcquiredOffsets, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
-use ringlog_base::protocol::messages::{ShareFetchRequest, ShareFetchResponse};
-use ringlog_base::protocol::{
+use ringlog_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
+use ringlog_protocol::metrics::{Counter, Stage};
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic, ShardId, TopicIdPartition};
+use ringlog_protocol::{
     CheckedBody, RecordChunks, encode_share_fetch_response, from_uuid, to_uuid,
 };
-use ringlog_base::types::{KafkaErrorCode, Monotonic, ShardId, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::share_partition::SessionRequest;
-use ringlog_settings::config::ShareGroupSettings;
+use ringlog_state::coordinator::Failure;
+use ringlog_state::share_partition::SessionRequest;
 
 use super::group_access::message_of;
 use super::share_requests::{self, AcknowledgementBatches, check_partition, leader_for};

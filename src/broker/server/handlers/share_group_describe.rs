@@ -1,12 +1,12 @@
 //! ShareGroupDescribe (77), version 1: returns the epochs, members and assignments of share groups.
 //! A group of another type gets GROUP_ID_NOT_FOUND.
 
-use ringlog_base::protocol::messages::share_group_describe_response::DescribedGroup;
-use ringlog_base::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::messages::share_group_describe_response::DescribedGroup;
+use ringlog_protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use super::group_access::message_of;
 use crate::server::answer::ReplyFuture;

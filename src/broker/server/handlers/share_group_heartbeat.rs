@@ -4,11 +4,11 @@
 //! A partition is assigned after its state is initialized. Until then the heartbeat interval is at
 //! most 250 ms, where Kafka keeps the group's interval. A known member can rejoin with epoch 0.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use super::group_access::message_of;
 use crate::server::answer::ReplyFuture;

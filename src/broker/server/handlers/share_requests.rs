@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::GroupId;
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::share_partition::{
+use ringlog_config::ShareGroupSettings;
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::messages::GroupId;
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::share_partition::{
     Acknowledgement, SessionKey, SessionRequest, parse_acknowledgements,
 };
-use ringlog_settings::config::ShareGroupSettings;
 
 use super::topology::LeaderHints;
 use crate::server::call::Call;

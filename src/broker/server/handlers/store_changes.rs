@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ringlog_base::types::{KafkaErrorCode, Release};
-use ringlog_control::controller::{
+use ringlog_config::{Overrides, StoreKey};
+use ringlog_controller::{
     AlterConfigs, AlterResource, AlterResult, ClusterReply, ClusterRequest, ConfigChange,
     ControllerResponse,
 };
-use ringlog_machines::metadata::ConfigResourceType;
-use ringlog_runtime::io::{TlsRole, explain_tls_error};
-use ringlog_settings::config::{Overrides, StoreKey};
+use ringlog_io::{TlsRole, explain_tls_error};
+use ringlog_protocol::types::{KafkaErrorCode, Release};
+use ringlog_state::metadata::ConfigResourceType;
 
 use super::config_access::{DELETE, SET};
 use crate::server::call::Call;

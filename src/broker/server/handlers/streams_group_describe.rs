@@ -4,12 +4,12 @@
 //! The client must be allowed to describe every topic of the topology. A requested topology
 //! description (KIP-1331) has the status NOT_STORED, as in Kafka without a plugin.
 
-use ringlog_base::protocol::messages::streams_group_describe_response::DescribedGroup;
-use ringlog_base::protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
-use ringlog_base::protocol::{CheckedBody, StrBytes};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::messages::streams_group_describe_response::DescribedGroup;
+use ringlog_protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_protocol::{CheckedBody, StrBytes};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use super::group_access::message_of;
 use crate::server::answer::ReplyFuture;

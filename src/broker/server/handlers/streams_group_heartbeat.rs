@@ -6,17 +6,15 @@
 //! afterwards. An assignment is repeated if it is not acknowledged within two heartbeat intervals.
 //! As in Kafka, a topology cannot change or subscribe by regular expression.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::streams_group_heartbeat_request::{TopicInfo, Topology};
-use ringlog_base::protocol::messages::{
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
-};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_control::controller::{CreateTopics, NewTopic};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::{GroupCall, StreamsHeartbeat, topology_topics};
-use ringlog_machines::metadata::{is_internal_topic, validate_topic_name};
-use ringlog_settings::config::RESTORED_FROM;
+use ringlog_config::RESTORED_FROM;
+use ringlog_controller::{CreateTopics, NewTopic};
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::streams_group_heartbeat_request::{TopicInfo, Topology};
+use ringlog_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::{GroupCall, StreamsHeartbeat, topology_topics};
+use ringlog_state::metadata::{is_internal_topic, validate_topic_name};
 
 use super::group_access::message_of;
 use crate::server::answer::ReplyFuture;

@@ -2,13 +2,13 @@
 //! Kafka without a topology description plugin (KIP-1331). Clients send it only when a heartbeat
 //! response asks for it, which Ringlog's never do.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest as Request,
     StreamsGroupTopologyDescriptionUpdateResponse as Response,
 };
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::Failure;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::Failure;
 
 use super::group_access::message_of;
 use crate::server::answer::ReplyFuture;

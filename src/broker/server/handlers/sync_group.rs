@@ -1,11 +1,11 @@
 //! SyncGroup (14), versions 0-5: returns a classic member's assignment, after the leader has sent
 //! it and it is committed to `__consumer_offsets`.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::GroupCall;
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

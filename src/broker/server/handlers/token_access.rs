@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::types::{KafkaErrorCode, Release, Timestamp};
-use ringlog_control::controller::SecurityRequest;
-use ringlog_machines::metadata::{DelegationToken, SecurityRecord};
-use ringlog_settings::security::listener::ANONYMOUS;
+use ringlog_config::security::listener::ANONYMOUS;
+use ringlog_controller::SecurityRequest;
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::types::{KafkaErrorCode, Release, Timestamp};
+use ringlog_state::metadata::{DelegationToken, SecurityRecord};
 use serde_json::{Value, json};
 
 use super::cluster_access::{Outcome, Rejection, code_of};

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::BrokerId;
-use ringlog_base::types::{LeaderEpoch, NodeId, TopicIdPartition};
-use ringlog_machines::metadata::{MetadataImage, PartitionImage};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::messages::BrokerId;
+use ringlog_protocol::types::{LeaderEpoch, NodeId, TopicIdPartition};
+use ringlog_state::metadata::{MetadataImage, PartitionImage};
 
 use crate::server::call::Call;
 

@@ -2,9 +2,9 @@
 
 use std::future::Future;
 
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::transactions::{Producer, TransactionCall, TransactionResponse};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::transactions::{Producer, TransactionCall, TransactionResponse};
 
 use crate::server::call::Call;
 use crate::server::call::authorization::{AclOperation, Resource};

@@ -8,19 +8,19 @@
 //! not current (KIP-447). The limits are those of OffsetCommit. From v6, topics are given by ID
 //! (KIP-1319).
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::offset_commit_request::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ringlog_base::protocol::messages::offset_commit_response::OffsetCommitResponseTopic;
-use ringlog_base::protocol::messages::txn_offset_commit_response::{
+use ringlog_protocol::messages::offset_commit_response::OffsetCommitResponseTopic;
+use ringlog_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::coordinator::groups::{GroupCall, GroupRequest};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::coordinator::groups::{GroupCall, GroupRequest};
 
 use super::offset_commit::{keep_known, merge, with_error};
 use crate::server::answer::ReplyFuture;

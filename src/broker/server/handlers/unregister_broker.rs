@@ -4,9 +4,9 @@
 //! It does not move the broker's replicas; `ringlog cluster decommission` does both. An unknown
 //! broker gets BROKER_ID_NOT_REGISTERED. A single node does not unregister itself.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
-use ringlog_control::controller::ClusterRequest;
+use ringlog_controller::ClusterRequest;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use serde_json::json;
 
 use super::cluster_access::code_of;

@@ -7,10 +7,10 @@
 //! Every voter gets INVALID_REQUEST, because controllers have no registration apart from the
 //! quorum. Kafka rejects only the active controller.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
-use ringlog_base::types::Release;
-use ringlog_control::quorum::QuorumRequest;
+use ringlog_controller::quorum::QuorumRequest;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
+use ringlog_protocol::types::Release;
 use serde_json::json;
 
 use super::cluster_access::code_of;

@@ -9,12 +9,12 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::messages::update_features_request::FeatureUpdateKey;
-use ringlog_base::protocol::messages::update_features_response::UpdatableFeatureResult;
-use ringlog_base::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-use ringlog_base::protocol::{CheckedBody, Feature, METADATA_VERSION, RINGLOG_VERSION, StrBytes};
-use ringlog_base::types::{KafkaErrorCode, Release};
-use ringlog_control::controller::ClusterRequest;
+use ringlog_controller::ClusterRequest;
+use ringlog_protocol::messages::update_features_request::FeatureUpdateKey;
+use ringlog_protocol::messages::update_features_response::UpdatableFeatureResult;
+use ringlog_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use ringlog_protocol::types::{KafkaErrorCode, Release};
+use ringlog_protocol::{CheckedBody, Feature, METADATA_VERSION, RINGLOG_VERSION, StrBytes};
 use serde_json::json;
 
 use super::cluster_access::{Outcome, Rejection, code_of};

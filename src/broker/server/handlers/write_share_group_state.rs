@@ -5,8 +5,8 @@
 //! Unlike in Kafka, the start offset never decreases, an acknowledged or archived record stays so
 //! whatever the delivery count, and a state epoch above the stored one gets FENCED_STATE_EPOCH.
 
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::WriteShareGroupStateRequest;
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::messages::WriteShareGroupStateRequest;
 
 use super::share_access::serve;
 use crate::server::answer::ReplyFuture;

@@ -15,13 +15,13 @@
 use std::future::Future;
 use std::time::Duration;
 
-use ringlog_base::batch::TransactionMarker;
-use ringlog_base::protocol::CheckedBody;
-use ringlog_base::protocol::messages::write_txn_markers_response::{
+use ringlog_protocol::CheckedBody;
+use ringlog_protocol::batch::TransactionMarker;
+use ringlog_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
-use ringlog_base::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
 
 use crate::server::answer::ReplyFuture;
 use crate::server::call::Call;

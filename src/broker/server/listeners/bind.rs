@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_machines::metadata::Endpoint;
-use ringlog_runtime::io::{Listener, OneshotReceiver, Reactor, SocketBuffers};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::{Listener, OneshotReceiver, Reactor, SocketBuffers};
+use ringlog_state::metadata::Endpoint;
 
 use crate::shard::ShardError;
 

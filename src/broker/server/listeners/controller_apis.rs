@@ -1,6 +1,6 @@
 //! The APIs of the controller listener (KIP-919).
 
-use ringlog_base::protocol::Api;
+use ringlog_protocol::Api;
 
 /// The APIs that a Kafka controller serves to administrators.
 pub(in crate::server) const CONTROLLER_APIS: &[Api] = &[

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use ringlog_runtime::io::{Descriptors, Reactor};
+use ringlog_io::{Descriptors, Reactor};
 
 /// The most connections that are accepted between two counts of the open descriptors.
 const GRANT_MAX: u64 = 64;

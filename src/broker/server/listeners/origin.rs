@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
 
 use crate::shard::Shard;
 

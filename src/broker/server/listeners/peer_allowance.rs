@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
 
 use crate::shard::Shard;
 

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use ringlog_base::metrics::Activity;
-use ringlog_runtime::http::{Response, Status};
-use ringlog_runtime::io::Semaphore;
+use ringlog_io::Semaphore;
+use ringlog_io::http::{Response, Status};
+use ringlog_protocol::metrics::Activity;
 
 use super::Monitor;
 

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use ringlog_runtime::http::{self, Request, Response, Status};
-use ringlog_runtime::io::{Listener, Notify, Reactor, Semaphore, Watchdog};
+use ringlog_io::http::{self, Request, Response, Status};
+use ringlog_io::{Listener, Notify, Reactor, Semaphore, Watchdog};
 
 use super::Monitor;
 use super::activity::Measurements;

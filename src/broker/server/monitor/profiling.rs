@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::http::{Response, Status};
-use ringlog_runtime::io::{CpuProfile, Watchdog, device_name};
+use ringlog_io::http::{Response, Status};
+use ringlog_io::{CpuProfile, Watchdog, device_name};
+use ringlog_protocol::types::Monotonic;
 use serde::Serialize;
 
 use super::Monitor;

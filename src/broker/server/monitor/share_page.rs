@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ringlog_runtime::http::{Response, Status};
+use ringlog_io::http::{Response, Status};
 
 use super::Monitor;
 

@@ -6,9 +6,9 @@
 
 use std::cell::Cell;
 
-use ringlog_base::metrics::StageClock;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::ShardId;
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::StageClock;
+use ringlog_protocol::types::ShardId;
 
 /// Consecutive small Produce requests to one shard after which the connection moves there.
 const STREAK_MIN: u32 = 32;
@@ -62,7 +62,7 @@ impl Affinity {
 
 #[cfg(test)]
 mod tests {
-    use ringlog_base::types::{Monotonic, TopicId, TopicIdPartition};
+    use ringlog_protocol::types::{Monotonic, TopicId, TopicIdPartition};
 
     use super::*;
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::policy::{HEAVY_MIN, Load, ShardLoad, TLS_COST, Target, find_target};
 

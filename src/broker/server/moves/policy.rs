@@ -4,7 +4,7 @@
 //! squared loads therefore falls with each move, and a steady load ends the moves. CPU time can
 //! prevent a move but never causes one, so partitions that move cannot chase connections around.
 
-use ringlog_base::types::ShardId;
+use ringlog_protocol::types::ShardId;
 
 /// Bytes per second in both directions. Encrypted bytes count [`TLS_COST`] times.
 pub(super) type Load = u64;

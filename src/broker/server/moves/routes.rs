@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use ringlog_base::types::{Monotonic, ShardId};
-use ringlog_runtime::io::{DetachedConnection, Mailbox};
-use ringlog_settings::security::sasl::StoredLogin;
+use ringlog_config::security::sasl::StoredLogin;
+use ringlog_io::{DetachedConnection, Mailbox};
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::affinity::Affinity;
 use super::balancer::{Balancer, Board, Weight};

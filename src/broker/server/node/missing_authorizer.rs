@@ -6,10 +6,10 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use ringlog_base::protocol::{Api, RequestHeader};
-use ringlog_base::types::Monotonic;
-use ringlog_settings::config::BrokerConfig;
-use ringlog_settings::security::acl::StandardAuthorizer;
+use ringlog_config::BrokerConfig;
+use ringlog_config::security::acl::StandardAuthorizer;
+use ringlog_protocol::types::Monotonic;
+use ringlog_protocol::{Api, RequestHeader};
 
 use super::Node;
 use crate::server::close_reason::CloseReason;

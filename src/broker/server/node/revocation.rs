@@ -4,8 +4,8 @@
 //! itself when it logs in or arrives from another shard. No session falls between the two.
 
 use futures_lite::future;
-use ringlog_settings::security::sasl::StoredLogin;
-use ringlog_settings::security::scram::{CredentialId, ScramMechanism};
+use ringlog_config::security::sasl::StoredLogin;
+use ringlog_config::security::scram::{CredentialId, ScramMechanism};
 
 use super::Node;
 use crate::server::session::Session;

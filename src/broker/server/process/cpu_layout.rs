@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ringlog_runtime::io;
-use ringlog_settings::config::{BrokerConfig, ShardCpus};
+use ringlog_config::{BrokerConfig, ShardCpus};
+use ringlog_io as io;
 
 /// The fewest CPUs on which idle shards spin by default. On fewer, other processes such as local
 /// clients need that time (measured: a tenth of the broker's CPU time).
@@ -131,7 +131,7 @@ pub fn cpu_list_text(cpus: &[usize]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ringlog_settings::config::ShardCpus::{Auto, List, Unpinned};
+    use ringlog_config::ShardCpus::{Auto, List, Unpinned};
 
     use super::*;
 

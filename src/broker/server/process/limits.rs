@@ -1,7 +1,7 @@
 //! Fits a broker's defaults to a restricted host, and logs each change.
 
-use ringlog_runtime::io;
-use ringlog_settings::config::{BrokerConfig, ShardCpus};
+use ringlog_config::{BrokerConfig, ShardCpus};
+use ringlog_io as io;
 
 use super::cpu_layout::{CpuLayout, HostCpus};
 

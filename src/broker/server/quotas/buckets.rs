@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
-use ringlog_machines::metadata::{QuotaKind, ResolvedQuota};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_protocol::types::Monotonic;
+use ringlog_state::metadata::{QuotaKind, ResolvedQuota};
 
 /// Beyond this many buckets, a user's further client IDs share one.
 const BUCKET_COUNT_MAX: usize = 100_000;

@@ -7,11 +7,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{Monotonic, ShardId};
-use ringlog_machines::metadata::{QuotaKind, ResolvedQuota};
-use ringlog_runtime::io::{Notify, Reactor};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::{Notify, Reactor};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{Monotonic, ShardId};
+use ringlog_state::metadata::{QuotaKind, ResolvedQuota};
 
 use super::buckets::{Bucket, QuotaBuckets};
 use crate::server::listeners::origin::{Origin, Origins};

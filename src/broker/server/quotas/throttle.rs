@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
-use ringlog_machines::metadata::ClientQuotas;
+use ringlog_protocol::types::Monotonic;
+use ringlog_state::metadata::ClientQuotas;
 
 use super::buckets::Bucket;
 

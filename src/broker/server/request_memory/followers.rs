@@ -4,7 +4,7 @@
 //! transaction until its coordinator has responded. With one budget, such requests could fill it
 //! and keep out the requests that complete them.
 
-use ringlog_base::protocol::Api;
+use ringlog_protocol::Api;
 
 use super::RequestMemory;
 use crate::shard::REPLICA_CLIENT_ID;

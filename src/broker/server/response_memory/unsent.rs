@@ -13,9 +13,9 @@ use std::future::Future;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::protocol::Api;
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{Notify, Reactor, Semaphore};
+use ringlog_io::{Notify, Reactor, Semaphore};
+use ringlog_protocol::Api;
+use ringlog_protocol::types::Monotonic;
 
 /// The limit is `shard.request.memory.bytes` divided by this.
 const REQUEST_MEMORY_DIVISOR: usize = 2;
@@ -194,7 +194,7 @@ impl UnsentResponses {
 mod tests {
     use std::future::ready;
 
-    use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+    use ringlog_io::sim::{MachineId, SimOptions, Simulation};
 
     use super::*;
 

@@ -3,9 +3,9 @@
 use std::io::Result;
 
 use bytes::Bytes;
-use ringlog_base::metrics::{Counter, ShardMetrics};
-use ringlog_runtime::io::{FileSlice, SendCall, Writer};
-use ringlog_settings::config::FetchPath;
+use ringlog_config::FetchPath;
+use ringlog_io::{FileSlice, SendCall, Writer};
+use ringlog_protocol::metrics::{Counter, ShardMetrics};
 
 use crate::shard::DiskPath;
 

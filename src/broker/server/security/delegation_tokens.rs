@@ -6,12 +6,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringlog_control::controller::{ClusterRequest, SecurityRequest};
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_runtime::io::{Reactor, Semaphore};
-use ringlog_settings::config::BrokerConfig;
-use ringlog_settings::security::delegation::{TokenKey, TokenLogin};
-use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
+use ringlog_config::BrokerConfig;
+use ringlog_config::security::delegation::{TokenKey, TokenLogin};
+use ringlog_config::security::scram::{ScramCredential, ScramMechanism};
+use ringlog_controller::{ClusterRequest, SecurityRequest};
+use ringlog_io::{Reactor, Semaphore};
+use ringlog_state::metadata::MetadataImage;
 
 use crate::shard::Shard;
 

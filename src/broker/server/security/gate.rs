@@ -3,9 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_runtime::io::Semaphore;
-use ringlog_settings::config::BrokerConfig;
-use ringlog_settings::security::listener::ListenerSecurity;
+use ringlog_config::BrokerConfig;
+use ringlog_config::security::listener::ListenerSecurity;
+use ringlog_io::Semaphore;
 
 use super::handshakes::Handshakes;
 use crate::server::listeners::origin::Origins;

@@ -14,10 +14,10 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{Counter, Gauge, ShardMetrics};
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{Closer, CpuShare, Notify, Priority, Reactor};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::{Closer, CpuShare, Notify, Priority, Reactor};
+use ringlog_protocol::metrics::{Counter, Gauge, ShardMetrics};
+use ringlog_protocol::types::Monotonic;
 
 use crate::server::creators::{Attribute, Creation, Creators};
 use crate::server::listeners::origin::Origin;
@@ -243,7 +243,7 @@ impl Drop for Handshake {
 
 #[cfg(test)]
 mod tests {
-    use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+    use ringlog_io::sim::{MachineId, SimOptions, Simulation};
 
     use super::*;
 

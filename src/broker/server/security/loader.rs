@@ -4,16 +4,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::Counter;
-use ringlog_clients::client::ClientSecurity;
-use ringlog_control::quorum::{QuorumSecurity, Rejection};
-use ringlog_runtime::io::Reactor;
-use ringlog_settings::config::{BrokerConfig, SecurityProtocol};
-use ringlog_settings::security::SecurityError;
-use ringlog_settings::security::acl::StandardAuthorizer;
-use ringlog_settings::security::listener::{ListenerSecurity, PeerCredentials};
-use ringlog_settings::security::sasl::SaslServer;
-use ringlog_settings::security::stores::ListenerStores;
+use ringlog_client::client::ClientSecurity;
+use ringlog_config::security::SecurityError;
+use ringlog_config::security::acl::StandardAuthorizer;
+use ringlog_config::security::listener::{ListenerSecurity, PeerCredentials};
+use ringlog_config::security::sasl::SaslServer;
+use ringlog_config::security::stores::ListenerStores;
+use ringlog_config::{BrokerConfig, SecurityProtocol};
+use ringlog_controller::quorum::{QuorumSecurity, Rejection};
+use ringlog_io::Reactor;
+use ringlog_protocol::metrics::Counter;
 
 use crate::server::audit::Audit;
 use crate::server::quotas::QuotaBuckets;

@@ -11,7 +11,7 @@
 
 use std::collections::VecDeque;
 
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
 
 use crate::shard::{ProduceResult, Sequences};
 
@@ -55,7 +55,7 @@ impl FailedBatches {
 
 #[cfg(test)]
 mod tests {
-    use ringlog_base::types::TopicId;
+    use ringlog_protocol::types::TopicId;
 
     use super::*;
 

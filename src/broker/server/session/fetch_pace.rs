@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 /// A response should take no longer than this, which is far below the timeouts of clients.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, RecentBytes};
+use ringlog_protocol::types::{Monotonic, RecentBytes};
 
 /// The window of a new or idle connection. One request is always admitted.
 const INITIAL_SIZE: usize = 64 << 10;

@@ -4,7 +4,7 @@
 //! fail the client's other requests, once in every push interval.
 
 use bytes::Bytes;
-use ringlog_base::protocol::{Api, RequestHeader};
+use ringlog_protocol::{Api, RequestHeader};
 
 /// `metrics` follows the instance ID, the subscription ID, `terminating` and the compression type.
 const METRICS_POSITION: usize = 16 + 4 + 1 + 1;

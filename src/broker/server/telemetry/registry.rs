@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ringlog_base::protocol::messages::PushTelemetryRequest;
-use ringlog_base::types::{KafkaErrorCode, Monotonic, Timestamp};
-use ringlog_settings::config::Overrides;
-use ringlog_settings::config::client_metrics::{INTERVAL_MS_DEFAULT, Subscription};
+use ringlog_config::Overrides;
+use ringlog_config::client_metrics::{INTERVAL_MS_DEFAULT, Subscription};
+use ringlog_protocol::messages::PushTelemetryRequest;
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic, Timestamp};
 use uuid::Uuid;
 
 use super::otlp;

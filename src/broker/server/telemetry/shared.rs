@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 use super::registry::Registry;
 use crate::profile::ClientReport;

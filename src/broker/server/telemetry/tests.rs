@@ -1,7 +1,7 @@
 //! `tests/compat/telemetry` compares the responses with Kafka's, and has real clients' payloads.
 
-use ringlog_base::protocol::messages::PushTelemetryRequest;
-use ringlog_base::types::{KafkaErrorCode, Monotonic};
+use ringlog_protocol::messages::PushTelemetryRequest;
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic};
 use uuid::Uuid;
 
 use super::otlp::figures;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
 
 use super::plan::ShardPlan;
 use crate::shard::balance::Balance;

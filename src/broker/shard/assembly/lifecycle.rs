@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::Snapshot;
-use ringlog_base::types::{Release, TopicId, TopicIdPartition};
-use ringlog_control::controller::{
+use ringlog_controller::{
     Controller, ControllerRequest, ControllerResponse, RECORDS_PER_REQUEST_MAX,
 };
-use ringlog_machines::metadata::{Endpoint, RegisterBroker};
-use ringlog_runtime::io::{StopSignal, oneshot};
+use ringlog_io::{StopSignal, oneshot};
+use ringlog_protocol::metrics::Snapshot;
+use ringlog_protocol::types::{Release, TopicId, TopicIdPartition};
+use ringlog_state::metadata::{Endpoint, RegisterBroker};
 use ringlog_storage::log::LogDirectory;
 
 use super::plan::ShardPlan;

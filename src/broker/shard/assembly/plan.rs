@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringlog_machines::coordinator::MemoryBudget;
-use ringlog_runtime::io::MeshBuilder;
-use ringlog_runtime::io::store::{self, ObjectStore};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::MeshBuilder;
+use ringlog_io::store::{self, ObjectStore};
+use ringlog_state::coordinator::MemoryBudget;
 use ringlog_storage::log::CoveragePoints;
 
 use crate::shard::balance::RandomMoves;

@@ -8,9 +8,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Counter, Work};
-use ringlog_base::types::{Monotonic, ShardId};
-use ringlog_runtime::io::OneshotReceiver;
+use ringlog_io::OneshotReceiver;
+use ringlog_protocol::metrics::{Counter, Work};
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::handover::{Arrivals, Departures, Moving};
 use super::policy::{Move, Reason};

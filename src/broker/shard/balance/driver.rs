@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Counter, Gauge};
-use ringlog_base::types::ShardId;
-use ringlog_runtime::io::Notify;
+use ringlog_io::Notify;
+use ringlog_protocol::metrics::{Counter, Gauge};
+use ringlog_protocol::types::ShardId;
 
 use super::attempt::{Limits, attempt};
 use super::handover::Arrivals;

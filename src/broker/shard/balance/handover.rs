@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use ringlog_base::types::ShardId;
+use ringlog_protocol::types::ShardId;
 
 use super::policy::Move;
 use super::steps::{Obstacle, Results};

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, TopicIdPartition};
+use ringlog_protocol::types::{Monotonic, TopicIdPartition};
 
 use super::driver::Balance;
 use super::policy::{Load, PERCENT, PartitionLoad, ShardLoad};

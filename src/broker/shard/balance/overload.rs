@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 use super::driver::Balance;
 use crate::shard::kernel::core::Core;

@@ -12,7 +12,7 @@ mod relief;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringlog_base::types::{ShardId, TopicIdPartition};
+use ringlog_protocol::types::{ShardId, TopicIdPartition};
 
 use self::backoff::{Backoffs, Decision};
 use self::folding::TopicKey;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use ringlog_base::types::{ShardId, TopicIdPartition};
-use ringlog_machines::metadata::is_internal_topic;
+use ringlog_protocol::types::{ShardId, TopicIdPartition};
+use ringlog_state::metadata::is_internal_topic;
 
 use super::attempt::{Limits, attempt};
 use super::policy::{Move, Reason};

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, ShardId, TopicIdPartition};
+use ringlog_protocol::types::{Monotonic, ShardId, TopicIdPartition};
 
 use super::attempt::Limits;
 use super::driver::Balance;

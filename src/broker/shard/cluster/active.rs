@@ -4,12 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::types::{KafkaErrorCode, Release};
-use ringlog_control::controller::{
+use ringlog_controller::quorum::QuorumError;
+use ringlog_controller::{
     ClusterDecision, ClusterReply, ClusterRequest, ControllerRequest, MirrorChange, Registration,
 };
-use ringlog_control::quorum::QuorumError;
-use ringlog_machines::metadata::{MetadataRecord, encode_entry};
+use ringlog_protocol::types::{KafkaErrorCode, Release};
+use ringlog_state::metadata::{MetadataRecord, encode_entry};
 
 use super::forward::{NodeReply, NodeRequest};
 use super::isr_log::{IsrChanges, IsrLog};
@@ -47,7 +47,7 @@ async fn next_event(node: &ClusterNode) {
     .await;
 }
 
-fn respond<T>(caller: Option<ringlog_runtime::io::OneshotSender<T>>, reply: T) {
+fn respond<T>(caller: Option<ringlog_io::OneshotSender<T>>, reply: T) {
     if let Some(caller) = caller {
         caller.send(reply);
     }
@@ -270,5 +270,5 @@ fn is_new_replica(core: &Core, record: &MetadataRecord) -> bool {
 
 fn is_coordinator_topic(record: &MetadataRecord) -> bool {
     matches!(record, MetadataRecord::Topic(it)
-        if ringlog_machines::metadata::is_internal_topic(&it.name))
+        if ringlog_state::metadata::is_internal_topic(&it.name))
 }

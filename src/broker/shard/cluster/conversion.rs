@@ -11,9 +11,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use ringlog_control::controller::Controller;
-use ringlog_control::quorum::{Quorum, QuorumOptions};
-use ringlog_runtime::io::Disk;
+use ringlog_controller::Controller;
+use ringlog_controller::quorum::{Quorum, QuorumOptions};
+use ringlog_io::Disk;
 use ringlog_storage::log::{
     CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, parse_segment_name,
 };

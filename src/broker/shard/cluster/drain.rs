@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_machines::metadata::Degradation;
+use ringlog_state::metadata::Degradation;
 
 use super::health;
 use super::node::ClusterNode;

@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::protocol::speed_test::SpeedTest;
-use ringlog_base::types::{Monotonic, NodeId};
-use ringlog_control::controller::SlowBroker;
-use ringlog_runtime::io::Notify;
+use ringlog_controller::SlowBroker;
+use ringlog_io::Notify;
+use ringlog_protocol::speed_test::SpeedTest;
+use ringlog_protocol::types::{Monotonic, NodeId};
 
 use super::health;
 use super::node::ClusterNode;

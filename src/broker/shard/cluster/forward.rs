@@ -6,11 +6,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{KafkaErrorCode, ShardId};
-use ringlog_control::controller::{ClusterReply, ClusterRequest, ControllerRequest, Registration};
-use ringlog_control::quorum::{
+use ringlog_controller::quorum::{
     QuorumDescription, QuorumError, QuorumReply, QuorumRequest, ReplicaState,
 };
+use ringlog_controller::{ClusterReply, ClusterRequest, ControllerRequest, Registration};
+use ringlog_protocol::types::{KafkaErrorCode, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::node::{ClusterNode, cluster_node};
@@ -173,7 +173,7 @@ fn of_single_node(core: &Core, request: &QuorumRequest) -> QuorumReply {
         high_watermark: end,
         voters: vec![ReplicaState {
             node_id: core.config().node_id,
-            directory_id: directory.unwrap_or(ringlog_base::types::DirectoryId::UNASSIGNED),
+            directory_id: directory.unwrap_or(ringlog_protocol::types::DirectoryId::UNASSIGNED),
             address: None,
             log_end_offset: end,
             last_fetch: now,

@@ -1,6 +1,6 @@
 //! Computes the gauges of replication and of the cluster for a scrape.
 
-use ringlog_base::metrics::ReplicationScrape;
+use ringlog_protocol::metrics::ReplicationScrape;
 
 use super::node::cluster_node;
 use crate::shard::kernel::core::Shard;

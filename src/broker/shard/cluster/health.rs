@@ -14,9 +14,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::types::{DirectoryId, NodeId, ShardId};
-use ringlog_control::controller::{BrokerHealth, BrokerLag};
-use ringlog_runtime::io::Notify;
+use ringlog_controller::{BrokerHealth, BrokerLag};
+use ringlog_io::Notify;
+use ringlog_protocol::types::{DirectoryId, NodeId, ShardId};
 use ringlog_storage::log::{DiskProbe, LogDirectory};
 
 use super::drain::Drain;

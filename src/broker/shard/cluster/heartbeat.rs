@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::types::{NodeId, TopicIdPartition};
-use ringlog_control::controller::{ClusterReply, ClusterRequest, Heartbeat};
-use ringlog_machines::metadata::{MIN_ISR_KEY, MetadataDelta, MetadataImage};
-use ringlog_settings::security::listener::inter_broker_credential;
+use ringlog_config::security::listener::inter_broker_credential;
+use ringlog_controller::{ClusterReply, ClusterRequest, Heartbeat};
+use ringlog_protocol::types::{NodeId, TopicIdPartition};
+use ringlog_state::metadata::{MIN_ISR_KEY, MetadataDelta, MetadataImage};
 
 use super::forward::{NodeReply, NodeRequest};
 use super::node::{ClusterNode, Phase};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, NodeId, TopicIdPartition};
-use ringlog_machines::metadata::{MetadataImage, MetadataRecord};
+use ringlog_protocol::types::{Monotonic, NodeId, TopicIdPartition};
+use ringlog_state::metadata::{MetadataImage, MetadataRecord};
 
 /// Each broker gets at most one line for each [`Change`] in this time.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringlog_base::types::TopicIdPartition;
-use ringlog_control::controller::{
+use ringlog_controller::{
     DegradedLag, DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad,
 };
+use ringlog_protocol::types::TopicIdPartition;
 
 use super::node::ClusterNode;
 use crate::shard::kernel::core::Core;

@@ -10,13 +10,13 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringlog_control::controller::{ClusterRequest, Controller};
-use ringlog_control::quorum::{
+use ringlog_config::security::acl::StandardAuthorizer;
+use ringlog_controller::quorum::{
     AcceptError, Application, ApplicationError, KafkaClient, QuorumError, VoterClocks,
 };
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_runtime::io::{Notify, OneshotSender, oneshot};
-use ringlog_settings::security::acl::StandardAuthorizer;
+use ringlog_controller::{ClusterRequest, Controller};
+use ringlog_io::{Notify, OneshotSender, oneshot};
+use ringlog_state::metadata::MetadataImage;
 
 use super::forward::{NodeReply, NodeRequest};
 use crate::shard::kernel::core::Core;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::protocol::BalanceView;
-use ringlog_base::types::{Monotonic, NodeId, ShardId, TopicIdPartition};
-use ringlog_control::controller::DirectorySpace;
-use ringlog_control::quorum::Quorum;
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_runtime::io::{Notify, Semaphore};
+use ringlog_controller::DirectorySpace;
+use ringlog_controller::quorum::Quorum;
+use ringlog_io::{Notify, Semaphore};
+use ringlog_protocol::BalanceView;
+use ringlog_protocol::types::{Monotonic, NodeId, ShardId, TopicIdPartition};
+use ringlog_state::metadata::MetadataImage;
 
 use super::health::Health;
 use super::heartbeat;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 use super::node::ClusterNode;
 use crate::shard::kernel::core::Core;

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_machines::metadata::{MetadataDelta, MetadataImage};
+use ringlog_state::metadata::{MetadataDelta, MetadataImage};
 
 use super::health;
 use super::node::ClusterNode;

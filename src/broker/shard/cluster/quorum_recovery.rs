@@ -5,12 +5,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ringlog_base::types::NodeId;
-use ringlog_control::controller::Controller;
-use ringlog_control::quorum::{Quorum, QuorumOptions, QuorumSecurity, salvage};
-use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
-use ringlog_runtime::io::{Disk, Reactor};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_controller::Controller;
+use ringlog_controller::quorum::{Quorum, QuorumOptions, QuorumSecurity, salvage};
+use ringlog_io::{Disk, Reactor};
+use ringlog_protocol::types::NodeId;
+use ringlog_state::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 
 use super::conversion::QUORUM_FILE;
 use super::start::quorum_options;

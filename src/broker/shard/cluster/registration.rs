@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::types::{DirectoryId, Monotonic, NodeId, TopicIdPartition, TopicPartition};
-use ringlog_control::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
-use ringlog_machines::metadata::{
+use ringlog_config::{AckClass, DynamicBrokerConfig, Overrides, TopicConfig};
+use ringlog_controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
+use ringlog_protocol::types::{DirectoryId, Monotonic, NodeId, TopicIdPartition, TopicPartition};
+use ringlog_state::metadata::{
     ConfigResource, Endpoint, MetadataDelta, MetadataImage, RegisterBroker,
 };
-use ringlog_settings::config::{AckClass, DynamicBrokerConfig, Overrides, TopicConfig};
 use ringlog_storage::log::{LogDirectory, LogError};
 
 use super::forward::{NodeReply, NodeRequest};

@@ -6,8 +6,8 @@
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use ringlog_base::types::{Offset, TopicIdPartition};
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_protocol::types::{Offset, TopicIdPartition};
+use ringlog_state::metadata::MetadataImage;
 use serde::{Deserialize, Serialize};
 
 use crate::shard::kernel::core::{Core, Shard};

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, NodeId};
-use ringlog_control::controller::SlowBroker;
+use ringlog_controller::SlowBroker;
+use ringlog_protocol::types::{Monotonic, NodeId};
 
 use super::trial::Member;
 
@@ -195,7 +195,7 @@ impl SlowBrokers {
 
 #[cfg(test)]
 mod tests {
-    use ringlog_base::types::DirectoryId;
+    use ringlog_protocol::types::DirectoryId;
 
     use super::*;
 

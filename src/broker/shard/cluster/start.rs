@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_clients::client::ClientSecurity;
-use ringlog_control::controller::{ClusterReply, ClusterRequest};
-use ringlog_control::quorum::{Quorum, QuorumOptions, QuorumSecurity};
-use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
-use ringlog_runtime::io::{Devices, Listener, OneshotSender, Reactor, StopSignal};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_client::client::ClientSecurity;
+use ringlog_config::BrokerConfig;
+use ringlog_controller::quorum::{Quorum, QuorumOptions, QuorumSecurity};
+use ringlog_controller::{ClusterReply, ClusterRequest};
+use ringlog_io::{Devices, Listener, OneshotSender, Reactor, StopSignal};
+use ringlog_state::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
 
 use super::conversion::{self, QUORUM_FILE};
 use super::forward::{NodeReply, NodeRequest};

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::{DirectoryId, NodeId};
-use ringlog_control::controller::SlowBroker;
+use ringlog_controller::SlowBroker;
+use ringlog_protocol::types::{DirectoryId, NodeId};
 
 /// A slow part needs at least this long for its test, and this many times as long as the others.
 pub(super) const SLOW_TIME_MIN: Duration = Duration::from_millis(250);

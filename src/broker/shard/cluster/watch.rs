@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_lite::future;
-use ringlog_base::types::NodeId;
-use ringlog_control::controller::ClusterRequest;
-use ringlog_machines::metadata::BrokerImage;
-use ringlog_runtime::io::{OneshotSender, Stream, oneshot};
+use ringlog_controller::ClusterRequest;
+use ringlog_io::{OneshotSender, Stream, oneshot};
+use ringlog_protocol::types::NodeId;
+use ringlog_state::metadata::BrokerImage;
 
 use super::forward::NodeRequest;
 use super::loader::Queued;

@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::StrBytes;
-use ringlog_machines::coordinator::groups::{GroupCoordinator, GroupResponse};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::metrics::Counter;
+use ringlog_state::coordinator::groups::{GroupCoordinator, GroupResponse};
 
 use super::groups::GroupCoordinators;
 use super::host::{Host, now};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringlog_base::metrics::GroupScrape;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::types::{Offset, TopicIdPartition};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::metrics::GroupScrape;
+use ringlog_protocol::types::{Offset, TopicIdPartition};
 
 use super::groups::GroupCoordinators;
 use crate::shard::kernel::core::{Core, Shard};

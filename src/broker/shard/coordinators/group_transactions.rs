@@ -7,12 +7,12 @@ use std::future::Future;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 
-use ringlog_base::batch::TransactionMarker;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::types::{KafkaErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
-use ringlog_formats::log_state::TransactionStatus;
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::{
+use ringlog_log_state::TransactionStatus;
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::batch::TransactionMarker;
+use ringlog_protocol::types::{KafkaErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::{
     Client, GroupCall, GroupCoordinator, GroupRequest, GroupResponse,
 };
 

@@ -5,15 +5,15 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::Gauge;
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_machines::coordinator::groups::{
+use ringlog_config::{BrokerConfig, GroupSettings, Settings};
+use ringlog_io::Semaphore;
+use ringlog_protocol::metrics::Gauge;
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_state::coordinator::groups::{
     GroupCoordinator, GroupLoader, GroupRequest, GroupResponse,
 };
-use ringlog_machines::coordinator::{Failure, MemoryBudget, StateMachine};
-use ringlog_machines::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
-use ringlog_runtime::io::Semaphore;
-use ringlog_settings::config::{BrokerConfig, GroupSettings, Settings};
+use ringlog_state::coordinator::{Failure, MemoryBudget, StateMachine};
+use ringlog_state::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
 
 use super::host::{Caller, Outcome};
 use super::hosts::Hosts;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{KafkaErrorCode, Monotonic};
-use ringlog_machines::coordinator::{Failure, Now, Runtime, StateMachine, Token};
-use ringlog_machines::metadata::MetadataDelta;
-use ringlog_machines::partition::ProduceResult;
-use ringlog_runtime::io::Notify;
+use ringlog_io::Notify;
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic};
+use ringlog_state::coordinator::{Failure, Now, Runtime, StateMachine, Token};
+use ringlog_state::metadata::MetadataDelta;
+use ringlog_state::partition::ProduceResult;
 
 use super::pacer;
 use crate::shard::kernel::calls::ReplyTo;

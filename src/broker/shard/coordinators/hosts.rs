@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_machines::coordinator::StateMachine;
-use ringlog_machines::metadata::MetadataDelta;
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_state::coordinator::StateMachine;
+use ringlog_state::metadata::MetadataDelta;
 
 use super::host::{Caller, Host, Outcome};
 use super::placement::partitions_of;

@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::batch::{
+use ringlog_io::Reactor;
+use ringlog_protocol::batch::{
     BatchError, BatchIter, BatchView, Codec, CrcCheck, Decompressor, RecordIter,
 };
-use ringlog_base::types::Offset;
-use ringlog_machines::coordinator::{Loader, Replay, Runtime, StateMachine};
-use ringlog_runtime::io::Reactor;
+use ringlog_protocol::types::Offset;
+use ringlog_state::coordinator::{Loader, Replay, Runtime, StateMachine};
 use ringlog_storage::log::{LogError, ReadRequest};
 
 use super::host::{Host, now};
@@ -219,11 +219,11 @@ async fn decompress<'a>(
 #[cfg(test)]
 mod tests {
     use futures_lite::future::poll_once;
-    use ringlog_base::batch::{BatchBuilder, BatchOptions, Compression};
-    use ringlog_machines::coordinator::MemoryBudget;
-    use ringlog_machines::coordinator::groups::GroupLoader;
-    use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
-    use ringlog_settings::config::BrokerConfig;
+    use ringlog_config::BrokerConfig;
+    use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+    use ringlog_protocol::batch::{BatchBuilder, BatchOptions, Compression};
+    use ringlog_state::coordinator::MemoryBudget;
+    use ringlog_state::coordinator::groups::GroupLoader;
 
     use super::*;
 

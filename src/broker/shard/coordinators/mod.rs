@@ -1,4 +1,4 @@
-//! Runs the [coordinators](ringlog_machines::coordinator) of the internal partitions that a shard
+//! Runs the [coordinators](ringlog_state::coordinator) of the internal partitions that a shard
 //! leads.
 
 mod group_effects;

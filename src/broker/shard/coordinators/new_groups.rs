@@ -1,7 +1,7 @@
 //! Reports the requests that ask for a new group, so that the server can name their clients.
 
-use ringlog_base::types::{Monotonic, TopicIdPartition};
-use ringlog_machines::coordinator::groups::GroupRequest;
+use ringlog_protocol::types::{Monotonic, TopicIdPartition};
+use ringlog_state::coordinator::groups::GroupRequest;
 
 use super::groups::GroupCoordinators;
 use crate::shard::kernel::core::Core;

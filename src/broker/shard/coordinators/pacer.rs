@@ -6,9 +6,9 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringlog_base::metrics::Counter;
-use ringlog_machines::coordinator::WORK_PER_SLICE;
-use ringlog_runtime::io::Semaphore;
+use ringlog_io::Semaphore;
+use ringlog_protocol::metrics::Counter;
+use ringlog_state::coordinator::WORK_PER_SLICE;
 
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;

@@ -1,7 +1,7 @@
 //! Which partition of an internal topic coordinates a key, and which of them a shard leads.
 
-use ringlog_base::protocol::coordinator_partition;
-use ringlog_base::types::TopicIdPartition;
+use ringlog_protocol::coordinator_partition;
+use ringlog_protocol::types::TopicIdPartition;
 
 use crate::shard::kernel::core::{Core, Shard};
 

@@ -9,21 +9,21 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::{
+use ringlog_client::client::{Backoff, Connection};
+use ringlog_io::{Reactor, Semaphore, Task};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, TopicIdPartition};
-use ringlog_clients::client::{Backoff, Connection};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::groups::{GroupCoordinator, ShareTask};
-use ringlog_machines::coordinator::share::{
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, Monotonic, TopicIdPartition};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::groups::{GroupCoordinator, ShareTask};
+use ringlog_state::coordinator::share::{
     ByTopic, SharePartitionKey, ShareState, ShareStateCall, ShareStateRequest, StateApi,
     StateOutcome,
 };
-use ringlog_machines::metadata::SHARE_GROUP_STATE_TOPIC;
-use ringlog_runtime::io::{Reactor, Semaphore, Task};
+use ringlog_state::metadata::SHARE_GROUP_STATE_TOPIC;
 
 use super::host::{Host, now};
 use super::share_states::ShareStates;

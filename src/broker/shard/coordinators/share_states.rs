@@ -4,14 +4,14 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_machines::coordinator::MemoryBudget;
-use ringlog_machines::coordinator::share::{
+use ringlog_config::{BrokerConfig, Settings, ShareGroupSettings, ShareSettings};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_state::coordinator::MemoryBudget;
+use ringlog_state::coordinator::share::{
     ShareCoordinator, ShareLoader, SharePartitionKey, ShareStateRequest, ShareStateResponse,
     StateOutcome,
 };
-use ringlog_machines::metadata::{MetadataDelta, SHARE_GROUP_STATE_TOPIC};
-use ringlog_settings::config::{BrokerConfig, Settings, ShareGroupSettings, ShareSettings};
+use ringlog_state::metadata::{MetadataDelta, SHARE_GROUP_STATE_TOPIC};
 
 use super::host::Host;
 use super::hosts::Hosts;

@@ -3,11 +3,11 @@
 //! A shard copies its counters, waits, and subtracts. It keeps no state and no timer between
 //! measurements, so several readers do not disturb each other.
 
-use ringlog_base::metrics::{
+use ringlog_protocol::Api;
+use ringlog_protocol::metrics::{
     ACTIVITY_INTERVAL, Activity, ConnectionActivity, PartitionActivity, ShardActivity, Snapshot,
     StageActivity, keep_busiest,
 };
-use ringlog_base::protocol::Api;
 
 use super::calls::ShardMoves;
 use super::core::{Core, Shard};

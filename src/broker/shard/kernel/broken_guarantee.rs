@@ -2,10 +2,10 @@
 //! detect them.
 
 use bytes::Bytes;
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_formats::log_state::SequenceVerdict;
-use ringlog_machines::partition::{BatchSummary, ProduceResult};
+use ringlog_log_state::SequenceVerdict;
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::partition::{BatchSummary, ProduceResult};
 use ringlog_storage::log::{BrokenCleaning, BrokenJournal, BrokenRule, Log};
 
 use super::core::Core;

@@ -3,10 +3,10 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ringlog_base::types::NodeId;
-use ringlog_clients::client::{
+use ringlog_client::client::{
     BrokerAddress, ClientError, ClientOptions, ClientSecurity, Connection,
 };
+use ringlog_protocol::types::NodeId;
 
 use super::core::Core;
 

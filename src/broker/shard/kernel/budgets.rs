@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ringlog_base::types::{Lease, Monotonic};
-use ringlog_settings::config::{BrokerConfig, SharedBudget};
+use ringlog_config::{BrokerConfig, SharedBudget};
+use ringlog_protocol::types::{Lease, Monotonic};
 use ringlog_storage::log::{LogDirectory, Positions};
 
 use super::core::{Core, Shard};

@@ -8,9 +8,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringlog_base::metrics::{Counter, ShardMetrics};
-use ringlog_base::types::{ShardId, TopicIdPartition};
-use ringlog_runtime::io::{Mesh, OneshotReceiver, OneshotSender, oneshot};
+use ringlog_io::{Mesh, OneshotReceiver, OneshotSender, oneshot};
+use ringlog_protocol::metrics::{Counter, ShardMetrics};
+use ringlog_protocol::types::{ShardId, TopicIdPartition};
 
 use super::core::Core;
 use super::routing::is_held_route;

@@ -4,13 +4,13 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::batch::Decompressor;
-use ringlog_base::metrics::{ShardMetrics, Work};
-use ringlog_base::types::{ShardId, TopicIdPartition};
-use ringlog_clients::client::ClientSecurity;
-use ringlog_machines::metadata::OwnerTable;
-use ringlog_runtime::io::{Reactor, Working};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_client::client::ClientSecurity;
+use ringlog_config::BrokerConfig;
+use ringlog_io::{Reactor, Working};
+use ringlog_protocol::batch::Decompressor;
+use ringlog_protocol::metrics::{ShardMetrics, Work};
+use ringlog_protocol::types::{ShardId, TopicIdPartition};
+use ringlog_state::metadata::OwnerTable;
 use ringlog_storage::log::{CorruptionReport, CoveragePoints, Journals, LogError, TailBudget};
 
 use super::activity::ConnectionSampler;

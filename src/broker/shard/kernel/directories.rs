@@ -18,11 +18,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ringlog_base::metrics::{DiskReport, LogDirSpace};
-use ringlog_base::types::{DirectoryId, ShardId, TopicId, TopicIdPartition};
-use ringlog_control::controller::{DirectorySpace, ReplicaFault};
-use ringlog_machines::metadata::PartitionImage;
-use ringlog_runtime::io::{DiskFacts, SharedSemaphore};
+use ringlog_controller::{DirectorySpace, ReplicaFault};
+use ringlog_io::{DiskFacts, SharedSemaphore};
+use ringlog_protocol::metrics::{DiskReport, LogDirSpace};
+use ringlog_protocol::types::{DirectoryId, ShardId, TopicId, TopicIdPartition};
+use ringlog_state::metadata::PartitionImage;
 use ringlog_storage::log::{
     CoveragePoint, DirectoryFault, DirectoryOptions, DirectoryState, LogDirectory, LogError,
     SharedDisk, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes, default_reserve,

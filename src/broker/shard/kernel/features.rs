@@ -7,9 +7,9 @@
 use std::any::{Any, TypeId};
 use std::rc::Rc;
 
-use ringlog_base::types::{DirectoryId, Monotonic, NodeId, TopicIdPartition};
-use ringlog_machines::metadata::MetadataDelta;
-use ringlog_settings::config::Settings;
+use ringlog_config::Settings;
+use ringlog_protocol::types::{DirectoryId, Monotonic, NodeId, TopicIdPartition};
+use ringlog_state::metadata::MetadataDelta;
 
 use super::core::Core;
 use super::replicas::replica::Replica;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use ringlog_base::metrics::{Counter, Gauge, ShardMetrics};
+use ringlog_protocol::metrics::{Counter, Gauge, ShardMetrics};
 
 use super::core::{Core, Shard};
 

@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{Reactor, Semaphore, Task};
+use ringlog_io::{Reactor, Semaphore, Task};
+use ringlog_protocol::types::Monotonic;
 use ringlog_storage::log::Log;
 
 /// A disk that completes no write, or no read, for this long counts as hung. This is shorter than

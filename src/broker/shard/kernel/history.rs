@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
-use ringlog_formats::log_state::{AbortedTransaction, LeaderEpochCache, LogState, ProducerState};
-use ringlog_runtime::io::Boxed;
-use ringlog_settings::config::TopicConfig;
+use ringlog_config::TopicConfig;
+use ringlog_io::Boxed;
+use ringlog_log_state::{AbortedTransaction, LeaderEpochCache, LogState, ProducerState};
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
 use ringlog_storage::log::{ReadRequest, TimestampOffset};
 
 use super::core::Core;

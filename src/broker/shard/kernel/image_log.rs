@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use ringlog_base::types::{NodeId, ShardId};
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_protocol::types::{NodeId, ShardId};
+use ringlog_state::metadata::MetadataImage;
 
 type Applied = (NodeId, ShardId, Arc<MetadataImage>);
 

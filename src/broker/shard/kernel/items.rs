@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp, TopicIdPartition};
-use ringlog_machines::partition::{Isolation, OffsetSpec};
-use ringlog_runtime::io::{Accepted, OneshotSender};
+use ringlog_io::{Accepted, OneshotSender};
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp, TopicIdPartition};
+use ringlog_state::partition::{Isolation, OffsetSpec};
 use ringlog_storage::log::CheckpointEntry;
 
 /// A shard's checkpoint file entries, by the index of their directory in `log.dirs`.

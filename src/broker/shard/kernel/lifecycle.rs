@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_machines::metadata::Endpoint;
-use ringlog_runtime::io::{Notify, oneshot};
+use ringlog_io::{Notify, oneshot};
+use ringlog_state::metadata::Endpoint;
 
 use super::calls::{ShardMoves, command};
 use super::core::{Core, Shard};

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use futures_lite::future;
 use kafka_protocol::protocol::Request;
-use ringlog_base::types::NodeId;
-use ringlog_clients::client::Connection;
-use ringlog_runtime::io::{Notify, OneshotReceiver, OneshotSender, Reactor, Task, oneshot};
+use ringlog_client::client::Connection;
+use ringlog_io::{Notify, OneshotReceiver, OneshotSender, Reactor, Task, oneshot};
+use ringlog_protocol::types::NodeId;
 
 use super::broker_connection::BrokerCallError;
 use super::core::Core;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::rc::Rc;
 
-use ringlog_base::types::{Monotonic, TopicIdPartition};
+use ringlog_protocol::types::{Monotonic, TopicIdPartition};
 
 /// The number of running requests for each partition. Bounded by the requests that were admitted.
 type RequestCounts = Rc<RefCell<BTreeMap<TopicIdPartition, usize>>>;

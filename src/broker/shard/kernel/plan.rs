@@ -4,11 +4,11 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::batch::Decompressor;
-use ringlog_base::metrics::ShardMetrics;
-use ringlog_machines::metadata::OwnerTable;
-use ringlog_runtime::io::{Mesh, Reactor};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::{Mesh, Reactor};
+use ringlog_protocol::batch::Decompressor;
+use ringlog_protocol::metrics::ShardMetrics;
+use ringlog_state::metadata::OwnerTable;
 use ringlog_storage::log::{CleanerResources, CoveragePoints, Journals, NodeTailCache, TailBudget};
 
 use super::broken_guarantee::Broken;

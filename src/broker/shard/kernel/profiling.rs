@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 use super::core::{Core, Shard};
 use crate::profile::{Device, KeptDelay, Recent, Recorder, WindowFilter, WindowId, WindowPart};

@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::types::{Monotonic, ShardId, TopicIdPartition};
+use ringlog_protocol::types::{Monotonic, ShardId, TopicIdPartition};
 
 use super::calls::ShardMoves;
 use super::core::{Core, Shard};

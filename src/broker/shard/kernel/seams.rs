@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use ringlog_base::batch::TransactionMarker;
-use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
-use ringlog_control::controller::ClusterRequest;
-use ringlog_formats::log_state::TransactionStatus;
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_runtime::io::Boxed;
+use ringlog_controller::ClusterRequest;
+use ringlog_io::Boxed;
+use ringlog_log_state::TransactionStatus;
+use ringlog_protocol::batch::TransactionMarker;
+use ringlog_protocol::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_state::metadata::MetadataImage;
 
 use super::calls::ReplyTo;
 use super::core::{Core, Shard};

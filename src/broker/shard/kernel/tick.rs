@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::Distribution;
-use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_protocol::metrics::Distribution;
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::core::Core;
 use crate::profile::TICK_INTERVAL;

@@ -4,14 +4,12 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use ringlog_base::protocol::messages::DescribeAclsRequest;
-use ringlog_base::protocol::messages::describe_acls_response::{
-    AclDescription, DescribeAclsResource,
-};
-use ringlog_control::controller::{MirrorStep, SECURITY_NAME_SIZE_MAX};
-use ringlog_settings::security::acl::{
+use ringlog_config::security::acl::{
     Acl, AclOperation, AddressRange, PatternType, Permission, ResourceType,
 };
+use ringlog_controller::{MirrorStep, SECURITY_NAME_SIZE_MAX};
+use ringlog_protocol::messages::DescribeAclsRequest;
+use ringlog_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 
 use super::round::{Problems, Round};
 use super::source::{SourceError, call};

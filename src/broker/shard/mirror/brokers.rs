@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringlog_base::protocol::messages::{
+use ringlog_client::client::Connection;
+use ringlog_controller::MirrorRejection;
+use ringlog_protocol::messages::{
     AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
 };
-use ringlog_base::protocol::mirror::{
+use ringlog_protocol::mirror::{
     BrokerReport, CommitReport, MirrorQuery, MirrorUpdate, MirroredCommit, SupervisorReport, TAG,
 };
-use ringlog_base::types::{CopyStatus, KafkaErrorCode, NodeId, TopicIdPartition};
-use ringlog_clients::client::Connection;
-use ringlog_control::controller::MirrorRejection;
+use ringlog_protocol::types::{CopyStatus, KafkaErrorCode, NodeId, TopicIdPartition};
 use serde::de::DeserializeOwned;
 
 use super::source::call;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::protocol::mirror::{MirrorAction, MirrorCommand};
-use ringlog_base::types::{KafkaErrorCode, MirrorPhase, MirrorStop, TopicIdPartition};
-use ringlog_control::controller::{
+use ringlog_controller::{
     ClusterReply, ClusterRequest, MirrorChange, MirrorRejection, MirrorRequest, MirrorStep,
 };
-use ringlog_machines::metadata::MirrorImage;
+use ringlog_protocol::mirror::{MirrorAction, MirrorCommand};
+use ringlog_protocol::types::{KafkaErrorCode, MirrorPhase, MirrorStop, TopicIdPartition};
+use ringlog_state::metadata::MirrorImage;
 
 use super::round::{Followed, Round};
 use super::source::SourceError;

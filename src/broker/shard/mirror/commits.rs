@@ -14,15 +14,15 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::messages::DescribeProducersRequest;
-use ringlog_base::protocol::messages::describe_producers_response::ProducerState;
-use ringlog_base::protocol::messages::describe_transactions_response::TransactionState;
-use ringlog_base::types::{
+use ringlog_controller::MirrorRejection;
+use ringlog_protocol::messages::DescribeProducersRequest;
+use ringlog_protocol::messages::describe_producers_response::ProducerState;
+use ringlog_protocol::messages::describe_transactions_response::TransactionState;
+use ringlog_protocol::types::{
     CopyState, CopyStatus, Offset, ProducerEpoch, ProducerId, Release, SourceCommit, Timestamp,
     TopicId, TopicIdPartition, TopicPartition,
 };
-use ringlog_control::controller::MirrorRejection;
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_state::metadata::MetadataImage;
 
 use super::commands::CHECK_TIME_MAX;
 use super::listing::Lookup;

@@ -1,10 +1,10 @@
 //! Checks that a source can be copied, and creates or changes its mirror.
 
-use ringlog_base::protocol::mirror::{MirrorSpec, MirrorStart};
-use ringlog_base::types::{NodeId, Offset, TopicId, TopicIdPartition};
-use ringlog_control::controller::{MirrorChange, MirrorRejection, check_mirror_spec};
-use ringlog_machines::metadata::TopicSelection;
-use ringlog_settings::config::Overrides;
+use ringlog_config::Overrides;
+use ringlog_controller::{MirrorChange, MirrorRejection, check_mirror_spec};
+use ringlog_protocol::mirror::{MirrorSpec, MirrorStart};
+use ringlog_protocol::types::{NodeId, Offset, TopicId, TopicIdPartition};
+use ringlog_state::metadata::TopicSelection;
 
 use super::commands::{CHECK_TIME_MAX, OPTIONAL_TIME_MAX, change_mirror};
 use super::listing::{Listing, Lookup};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::metrics::{MirrorMetrics, mirrors_text};
-use ringlog_base::types::MirrorPhase;
+use ringlog_protocol::metrics::{MirrorMetrics, mirrors_text};
+use ringlog_protocol::types::MirrorPhase;
 
 use crate::shard::kernel::core::Shard;
 

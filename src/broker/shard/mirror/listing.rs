@@ -2,22 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ringlog_base::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsTopic,
-};
-use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
-use ringlog_base::protocol::messages::metadata_response::MetadataResponseTopic;
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ringlog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ringlog_protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_protocol::messages::metadata_response::MetadataResponseTopic;
+use ringlog_protocol::messages::{
     DescribeConfigsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
     TopicName,
 };
-use ringlog_base::protocol::mirror::{MirrorOrigin, MirrorQuery, TAG};
-use ringlog_base::protocol::{StrBytes, from_uuid};
-use ringlog_base::types::{
+use ringlog_protocol::mirror::{MirrorOrigin, MirrorQuery, TAG};
+use ringlog_protocol::types::{
     KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
 };
-use ringlog_machines::metadata::{ConfigResourceType, GROUP_METADATA_TOPIC, can_be_mirrored};
+use ringlog_protocol::{StrBytes, from_uuid};
+use ringlog_state::metadata::{ConfigResourceType, GROUP_METADATA_TOPIC, can_be_mirrored};
 
 use super::settings::{self, SourceSettings};
 use super::source::{Source, SourceError, call};

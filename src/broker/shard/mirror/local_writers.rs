@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::mirror::{LocalWriters, MirrorUpdate};
-use ringlog_base::types::{KafkaErrorCode, NodeId, TopicIdPartition};
-use ringlog_control::controller::MirrorRejection;
-use ringlog_machines::coordinator::transactions::{TransactionCall, TransactionResponse};
-use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
+use ringlog_controller::MirrorRejection;
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::mirror::{LocalWriters, MirrorUpdate};
+use ringlog_protocol::types::{KafkaErrorCode, NodeId, TopicIdPartition};
+use ringlog_state::coordinator::transactions::{TransactionCall, TransactionResponse};
+use ringlog_state::metadata::TRANSACTION_STATE_TOPIC;
 
 use crate::shard::kernel::core::Shard;
 

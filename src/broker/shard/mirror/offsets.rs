@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::mirror::{
-    CommitReport, MirroredCommit, MirroredOffset, UncopiedOffset,
-};
-use ringlog_base::types::{
+use ringlog_controller::MirrorRejection;
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::mirror::{CommitReport, MirroredCommit, MirroredOffset, UncopiedOffset};
+use ringlog_protocol::types::{
     CopyState, CopyStatus, KafkaErrorCode, NodeId, TopicId, TopicIdPartition,
 };
-use ringlog_control::controller::MirrorRejection;
-use ringlog_machines::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse};
-use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
+use ringlog_state::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse};
+use ringlog_state::metadata::GROUP_METADATA_TOPIC;
 
 use super::listing::DescribedTopic;
 use super::round::{Problems, REPORTED_MAX, Round};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_control::controller::MirrorRejection;
+use ringlog_controller::MirrorRejection;
 
 use super::commands::OPTIONAL_TIME_MAX;
 use super::round::REPORTED_MAX;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::types::{CopyState, KafkaErrorCode, SourceCommit, TopicPartition};
-use ringlog_control::controller::{MirrorRejection, MirrorStep};
+use ringlog_controller::{MirrorRejection, MirrorStep};
+use ringlog_protocol::types::{CopyState, KafkaErrorCode, SourceCommit, TopicPartition};
 
 use super::listing::Lookup;
 use super::round::{Followed, Problems, Round};

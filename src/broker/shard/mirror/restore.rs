@@ -4,7 +4,7 @@
 //! copy of the files has another creation time, and a copy of the volume another disk. A snapshot
 //! that is rolled back in place has neither, and only a log with a later leader epoch reveals it.
 
-use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
+use ringlog_state::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use serde::{Deserialize, Serialize};
 
 use crate::shard::kernel::core::Core;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use regex_lite::Regex;
-use ringlog_base::protocol::mirror::{SupervisorReport, UncopiedOffset};
-use ringlog_base::types::NodeId;
-use ringlog_control::controller::{MirrorRejection, MirrorStep};
-use ringlog_machines::metadata::{MirrorImage, TopicSelection, mirror_pattern};
+use ringlog_controller::{MirrorRejection, MirrorStep};
+use ringlog_protocol::mirror::{SupervisorReport, UncopiedOffset};
+use ringlog_protocol::types::NodeId;
+use ringlog_state::metadata::{MirrorImage, TopicSelection, mirror_pattern};
 
 use super::commands::submit_mirror_step;
 use super::listing::Listing;

@@ -1,15 +1,15 @@
 //! When a copy deletes or skips records, and when it may be promoted. These functions have no I/O
-//! and no clock. [`MirrorCursor`](ringlog_machines::partition::MirrorCursor) decides on each fetch.
+//! and no clock. [`MirrorCursor`](ringlog_state::partition::MirrorCursor) decides on each fetch.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ringlog_base::batch::{
+use ringlog_log_state::LogState;
+use ringlog_protocol::batch::{
     BatchHeader, BatchView, HEAD_SIZE, NO_LEADER_EPOCH, NO_TIMESTAMP, TransactionMarker,
     empty_batch, producer_reset_batch,
 };
-use ringlog_base::types::{CopyStatus, Offset, Timestamp, TopicIdPartition, TopicPartition};
-use ringlog_formats::log_state::LogState;
+use ringlog_protocol::types::{CopyStatus, Offset, Timestamp, TopicIdPartition, TopicPartition};
 
 pub(super) type Statuses = BTreeMap<TopicPartition, (TopicIdPartition, CopyStatus)>;
 pub(super) type Ends = BTreeMap<TopicPartition, Offset>;

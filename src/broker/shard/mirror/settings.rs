@@ -3,9 +3,9 @@
 //! Those that describe a cluster are left out: placement, throttles, flushing, tiering and unclean
 //! elections. The controller gives a new topic at least its source's `min.insync.replicas`.
 
-use ringlog_base::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use ringlog_machines::metadata::MIN_ISR_KEY;
-use ringlog_settings::config::Overrides;
+use ringlog_config::Overrides;
+use ringlog_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ringlog_state::metadata::MIN_ISR_KEY;
 
 const TIMESTAMP_BEFORE: &str = "message.timestamp.before.max.ms";
 const TIMESTAMP_AFTER: &str = "message.timestamp.after.max.ms";

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_clients::client::Admin;
-use ringlog_control::controller::MirrorRejection;
+use ringlog_client::client::Admin;
+use ringlog_controller::MirrorRejection;
+use ringlog_protocol::types::KafkaErrorCode;
 
 use super::listing::Lookup;
 use super::promotion::NAMED_GROUPS_MAX;

@@ -7,14 +7,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
-use ringlog_base::protocol::messages::MetadataRequest;
-use ringlog_base::protocol::{Api, MirrorSpec};
-use ringlog_base::types::{KafkaErrorCode, MirrorStop, NodeId};
-use ringlog_clients::client::{
+use ringlog_client::client::{
     BrokerAddress, Client, ClientError, ClientOptions, ClientProperties, ClientRole,
     ClientSecurity, Connection,
 };
-use ringlog_machines::metadata::MirrorImage;
+use ringlog_protocol::messages::MetadataRequest;
+use ringlog_protocol::types::{KafkaErrorCode, MirrorStop, NodeId};
+use ringlog_protocol::{Api, MirrorSpec};
+use ringlog_state::metadata::MirrorImage;
 
 use crate::shard::kernel::core::Core;
 

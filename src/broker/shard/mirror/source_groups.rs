@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::messages::list_groups_response::ListedGroup;
-use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use ringlog_base::protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
-use ringlog_base::types::{NodeId, Offset, TopicPartition};
+use ringlog_protocol::messages::list_groups_response::ListedGroup;
+use ringlog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
+use ringlog_protocol::types::{NodeId, Offset, TopicPartition};
 
 use super::round::{Problems, REPORTED_MAX, Round};
 use super::source::{GROUPS_PER_ROUND_TRIP, SourceError, call};

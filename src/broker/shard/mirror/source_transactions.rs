@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::messages::describe_producers_request::TopicRequest;
-use ringlog_base::protocol::messages::describe_producers_response::ProducerState;
-use ringlog_base::protocol::messages::describe_transactions_response::TransactionState;
-use ringlog_base::protocol::messages::{
+use ringlog_protocol::messages::describe_producers_request::TopicRequest;
+use ringlog_protocol::messages::describe_producers_response::ProducerState;
+use ringlog_protocol::messages::describe_transactions_response::TransactionState;
+use ringlog_protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest,
 };
-use ringlog_base::types::{KafkaErrorCode, NodeId, PartitionIndex, ProducerId, TopicPartition};
+use ringlog_protocol::types::{KafkaErrorCode, NodeId, PartitionIndex, ProducerId, TopicPartition};
 
 use super::listing::{Listing, check_leader, wire};
 use super::source::{Source, SourceError, call};

@@ -1,8 +1,8 @@
 //! Describes the cluster's mirrors.
 
-use ringlog_base::protocol::mirror::{MirrorOrigin, MirrorPartitionView, MirrorView};
-use ringlog_base::types::{CopyState, CopyStatus, MirrorPhase, TopicIdPartition};
-use ringlog_machines::metadata::{MetadataImage, MirrorImage};
+use ringlog_protocol::mirror::{MirrorOrigin, MirrorPartitionView, MirrorView};
+use ringlog_protocol::types::{CopyState, CopyStatus, MirrorPhase, TopicIdPartition};
+use ringlog_state::metadata::{MetadataImage, MirrorImage};
 
 use super::brokers::Reports;
 use super::restore::{COMPARING, RESTORED};

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::protocol::mirror::{BrokerReport, SupervisorReport};
-use ringlog_base::types::{CopyState, MirrorPhase, Monotonic, NodeId};
-use ringlog_clients::client::Connection;
-use ringlog_control::controller::{MirrorChange, MirrorRejection, MirrorStep, SealedMirror};
-use ringlog_machines::metadata::MirrorImage;
-use ringlog_runtime::io::Notify;
+use ringlog_client::client::Connection;
+use ringlog_controller::{MirrorChange, MirrorRejection, MirrorStep, SealedMirror};
+use ringlog_io::Notify;
+use ringlog_protocol::mirror::{BrokerReport, SupervisorReport};
+use ringlog_protocol::types::{CopyState, MirrorPhase, Monotonic, NodeId};
+use ringlog_state::metadata::MirrorImage;
 
 use super::commands::change_mirror;
 use super::copy::copy_statuses;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::protocol::mirror::MirrorOrigin;
-use ringlog_base::types::{MirrorStop, NodeId, Release, TopicId};
-use ringlog_clients::client::BrokerAddress;
-use ringlog_control::controller::{MirrorRejection, MirrorStep};
-use ringlog_machines::metadata::ConfigResource;
-use ringlog_settings::config::Overrides;
+use ringlog_client::client::BrokerAddress;
+use ringlog_config::Overrides;
+use ringlog_controller::{MirrorRejection, MirrorStep};
+use ringlog_protocol::mirror::MirrorOrigin;
+use ringlog_protocol::types::{MirrorStop, NodeId, Release, TopicId};
+use ringlog_state::metadata::ConfigResource;
 
 use super::listing::DescribedTopic;
 use super::round::{Problems, Round};

@@ -1,8 +1,8 @@
 //! Resumes a mirror with waivers for single partitions, and says which offsets they give up.
 
-use ringlog_base::protocol::mirror::ResumedPartitions;
-use ringlog_base::types::{PartitionIndex, TopicIdPartition, TopicPartition};
-use ringlog_control::controller::{MirrorChange, MirrorRejection};
+use ringlog_controller::{MirrorChange, MirrorRejection};
+use ringlog_protocol::mirror::ResumedPartitions;
+use ringlog_protocol::types::{PartitionIndex, TopicIdPartition, TopicPartition};
 
 use super::commands::{CHECK_TIME_MAX, change_mirror};
 use super::listing::Lookup;

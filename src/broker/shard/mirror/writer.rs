@@ -1,9 +1,9 @@
 //! Keeps mirrored topics read-only for every writer except their mirror.
 
-use ringlog_base::batch::TransactionMarker;
-use ringlog_base::types::{KafkaErrorCode, MirrorPhase, TopicId};
-use ringlog_formats::log_state::TransactionStatus;
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_log_state::TransactionStatus;
+use ringlog_protocol::batch::TransactionMarker;
+use ringlog_protocol::types::{KafkaErrorCode, MirrorPhase, TopicId};
+use ringlog_state::metadata::MetadataImage;
 
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::append::Rejection;

@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_base::types::{Offset, ShardId, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::share_partition::{Acquisition, Lock, SharePartition};
+use ringlog_protocol::types::{Offset, ShardId, TopicIdPartition};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::share_partition::{Acquisition, Lock, SharePartition};
 
 use super::message::{AcquireQuery, Acquired, AcquiredRecords, Capacity};
 use super::read::{Batch, Found, View, has_bytes};

@@ -1,12 +1,12 @@
 //! Builds a record batch for a dead-letter topic, with Kafka's context headers.
 
 use bytes::Bytes;
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchBuilder, BatchError, BatchOptions, BatchView, Codec, DECOMPRESSED_SIZE_MAX, Decompressor,
     Header, Record, RecordIter,
 };
-use ringlog_base::types::{Offset, PartitionIndex, Timestamp};
-use ringlog_machines::share_partition::DeadRange;
+use ringlog_protocol::types::{Offset, PartitionIndex, Timestamp};
+use ringlog_state::share_partition::DeadRange;
 
 /// Bytes of a batch with more than one record.
 const BATCH_SIZE_MAX: usize = 1 << 20;

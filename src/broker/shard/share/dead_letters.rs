@@ -11,19 +11,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::batch::{Decompressor, ProduceLimits, ValidatedBatch, validate_within};
-use ringlog_base::metrics::{Counter, StageClock};
-use ringlog_base::protocol::messages::ProduceRequest;
-use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ringlog_base::protocol::to_uuid;
-use ringlog_base::types::{
+use ringlog_client::client::Connection;
+use ringlog_config::DeadLetterTopic;
+use ringlog_controller::{CreateTopics, NewTopic};
+use ringlog_io::{Reactor, Semaphore};
+use ringlog_protocol::batch::{Decompressor, ProduceLimits, ValidatedBatch, validate_within};
+use ringlog_protocol::messages::ProduceRequest;
+use ringlog_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_protocol::metrics::{Counter, StageClock};
+use ringlog_protocol::to_uuid;
+use ringlog_protocol::types::{
     KafkaErrorCode, Monotonic, NodeId, Offset, PartitionIndex, TopicIdPartition,
 };
-use ringlog_clients::client::Connection;
-use ringlog_control::controller::{CreateTopics, NewTopic};
-use ringlog_machines::share_partition::DeadRange;
-use ringlog_runtime::io::{Reactor, Semaphore};
-use ringlog_settings::config::DeadLetterTopic;
+use ringlog_state::share_partition::DeadRange;
 use ringlog_storage::log::ReadRequest;
 
 use super::dead_letter_batch::{Context, Form, Originals, build};

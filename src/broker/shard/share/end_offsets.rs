@@ -3,15 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsTopic,
-};
-use ringlog_base::protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
-use ringlog_base::types::{Offset, PartitionIndex, TopicIdPartition};
-use ringlog_clients::client::Connection;
-use ringlog_machines::partition::{Isolation, OffsetSpec};
-use ringlog_runtime::io::Reactor;
+use ringlog_client::client::Connection;
+use ringlog_io::Reactor;
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ringlog_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
+use ringlog_protocol::types::{Offset, PartitionIndex, TopicIdPartition};
+use ringlog_state::partition::{Isolation, OffsetSpec};
 
 use super::registry::Shares;
 use crate::shard::kernel::broker_connection::BrokerCallError;

@@ -4,10 +4,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringlog_base::types::{ShardId, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::share_partition::{Acknowledgement, AcquiredRange, Holder, SessionEnd};
-use ringlog_settings::config::ShareGroupSettings;
+use ringlog_config::ShareGroupSettings;
+use ringlog_protocol::types::{ShardId, TopicIdPartition};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::share_partition::{Acknowledgement, AcquiredRange, Holder, SessionEnd};
 
 use super::persist;
 use super::registry::{self, Shares, Watcher};

@@ -1,4 +1,4 @@
-//! Runs the [share partitions](ringlog_machines::share_partition) of the partitions that a shard
+//! Runs the [share partitions](ringlog_state::share_partition) of the partitions that a shard
 //! leads.
 //!
 //! | File | Runs on | Contents |

@@ -7,15 +7,15 @@ use std::cell::{Cell, RefCell};
 use std::mem::take;
 use std::rc::Rc;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{KafkaErrorCode, Offset, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::share::{ShareState, StateBatch};
-use ringlog_machines::partition::{Isolation, OffsetSpec};
-use ringlog_machines::share_partition::{
+use ringlog_config::ShareOffsetReset;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{KafkaErrorCode, Offset, TopicIdPartition};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::share::{ShareState, StateBatch};
+use ringlog_state::partition::{Isolation, OffsetSpec};
+use ringlog_state::share_partition::{
     Acknowledgement, Limits, RecordState, SharePartition, StoredRange, StoredState,
 };
-use ringlog_settings::config::ShareOffsetReset;
 
 use super::dead_letters;
 use super::message::AcknowledgeItem;

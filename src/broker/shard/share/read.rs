@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
-use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
-use ringlog_formats::log_state::AbortedTransaction;
-use ringlog_runtime::io::Permit;
+use ringlog_io::Permit;
+use ringlog_log_state::AbortedTransaction;
+use ringlog_protocol::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 use ringlog_storage::log::{
     COLD_READ_SIZE, COLD_READ_SIZE_MIN, Log, LogError, ReadOutcome, ReadRequest, ReadSource,
 };
@@ -382,7 +382,7 @@ pub(super) fn has_bytes(log: &Log, offsets: Range<Offset>, size: usize) -> bool 
 
 #[cfg(test)]
 mod tests {
-    use ringlog_runtime::io::Semaphore;
+    use ringlog_io::Semaphore;
 
     use super::*;
 

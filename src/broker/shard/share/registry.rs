@@ -8,15 +8,15 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ringlog_base::metrics::ShareCounts;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, ShardId, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::coordinator::share::SharePartitionKey;
-use ringlog_machines::partition::Isolation;
-use ringlog_machines::share_partition::{Holder, Limits, SessionEnd, SharePartition};
-use ringlog_runtime::io::Notify;
-use ringlog_settings::config::ShareGroupSettings;
+use ringlog_config::ShareGroupSettings;
+use ringlog_io::Notify;
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::metrics::ShareCounts;
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, Monotonic, ShardId, TopicIdPartition};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::coordinator::share::SharePartitionKey;
+use ringlog_state::partition::Isolation;
+use ringlog_state::share_partition::{Holder, Limits, SessionEnd, SharePartition};
 
 use super::dead_letters::{self, DeadLetters, WriterState};
 use super::end_offsets::EndOffsetCall;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Counter, Gauge, SharePartitionMetrics, ShareScrape};
+use ringlog_protocol::metrics::{Counter, Gauge, SharePartitionMetrics, ShareScrape};
 
 use super::persist;
 use super::registry::{Hosted, Shares, lead};

@@ -6,13 +6,13 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-use ringlog_base::types::{KafkaErrorCode, ShardId, TopicIdPartition};
-use ringlog_machines::coordinator::Failure;
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_machines::share_partition::{
+use ringlog_io::Notify;
+use ringlog_protocol::types::{KafkaErrorCode, ShardId, TopicIdPartition};
+use ringlog_state::coordinator::Failure;
+use ringlog_state::metadata::MetadataImage;
+use ringlog_state::share_partition::{
     Acknowledgement, Holder, SessionEnd, SessionIds, SessionKey, SessionRequest, ShareSessions,
 };
-use ringlog_runtime::io::Notify;
 
 use super::message::{self, AcknowledgeItem, AcquireQuery, AcquireTerms, Acquired, ShareNotice};
 use super::registry::{Shares, Waiter, Watcher};

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use ringlog_base::types::{ShardId, TopicId, TopicIdPartition};
+use ringlog_protocol::types::{ShardId, TopicId, TopicIdPartition};
 
 use super::registry::Waiter;
 

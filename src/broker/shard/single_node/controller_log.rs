@@ -6,17 +6,17 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Release};
-use ringlog_control::controller::{
+use ringlog_controller::{
     ClusterReply, ClusterRequest, Controller, ControllerRequest, ControllerResponse,
     DirectorySpace, LogsAhead, MirrorRejection, MirrorRequest, RECORDS_PER_REQUEST_MAX,
     SecurityRequest, bootstrap_records,
 };
-use ringlog_machines::metadata::{
+use ringlog_io::Notify;
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, Release};
+use ringlog_state::metadata::{
     ConfigResource, ConfigResourceType, GROUP_METADATA_TOPIC, MetadataDelta, MetadataImage,
     MetadataRecord, SHARE_GROUP_STATE_TOPIC, SecurityRecord, is_internal_topic,
 };
-use ringlog_runtime::io::Notify;
 use ringlog_storage::log::LogError;
 
 use super::latest_epoch;

@@ -8,7 +8,7 @@
 
 use std::rc::Rc;
 
-use ringlog_base::types::LeaderEpoch;
+use ringlog_protocol::types::LeaderEpoch;
 
 use crate::shard::kernel::core::Core;
 

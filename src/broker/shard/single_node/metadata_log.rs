@@ -8,13 +8,13 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use bytes::{Buf, Bytes};
-use ringlog_base::batch::{
+use ringlog_controller::Controller;
+use ringlog_io::{Notify, Reactor};
+use ringlog_protocol::batch::{
     BatchBuilder, BatchIter, BatchOptions, CrcCheck, Decompressor, RecordIter, ValidatedBatch,
 };
-use ringlog_base::types::{LeaderEpoch, Offset, Release, TopicId, TopicPartition};
-use ringlog_control::controller::Controller;
-use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataRecord};
-use ringlog_runtime::io::{Notify, Reactor};
+use ringlog_protocol::types::{LeaderEpoch, Offset, Release, TopicId, TopicPartition};
+use ringlog_state::metadata::{CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataRecord};
 use ringlog_storage::log::{
     AppendPlan, BatchToAppend, Log, LogConfig, LogDirectory, LogError, OpenLog, ReadRequest,
 };

@@ -5,10 +5,10 @@ use std::io::{ErrorKind, Result};
 use std::path::Path;
 use std::sync::Arc;
 
-use ringlog_base::types::{TopicIdPartition, TopicPartition};
-use ringlog_formats::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_runtime::io::Disk;
+use ringlog_io::Disk;
+use ringlog_log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
+use ringlog_protocol::types::{TopicIdPartition, TopicPartition};
+use ringlog_state::metadata::MetadataImage;
 use ringlog_storage::log::{LogDirectory, extension, parse_segment_name};
 
 use super::survey::{Survey, own_partitions};
@@ -161,7 +161,7 @@ async fn withdraw_acceptances(
 
 #[cfg(test)]
 mod tests {
-    use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+    use ringlog_io::sim::{MachineId, SimOptions, Simulation};
     use ringlog_storage::log::move_by_entry;
 
     use super::*;

@@ -1,7 +1,7 @@
 //! Logs, at startup, the stored ACLs that may not do what an operator expects.
 
-use ringlog_settings::config::BrokerConfig;
-use ringlog_settings::security::acl::{Acls, AddressRange};
+use ringlog_config::BrokerConfig;
+use ringlog_config::security::acl::{Acls, AddressRange};
 
 pub(in crate::shard) fn log(config: &BrokerConfig, acls: &Acls) {
     if acls.count() > 0 && config.lacks_authorizer() {

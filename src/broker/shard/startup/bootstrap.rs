@@ -6,9 +6,9 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use ringlog_machines::metadata::{MetadataRecord, SecurityRecord, encode_entry, split_entry};
-use ringlog_runtime::io::Disk;
-use ringlog_settings::security::scram::{ITERATIONS_MIN, ScramCredential, ScramMechanism};
+use ringlog_config::security::scram::{ITERATIONS_MIN, ScramCredential, ScramMechanism};
+use ringlog_io::Disk;
+use ringlog_state::metadata::{MetadataRecord, SecurityRecord, encode_entry, split_entry};
 
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;

@@ -3,9 +3,9 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use ringlog_formats::log_state::{FORMAT_VERSION, format_version};
-use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
-use ringlog_runtime::io::Disk;
+use ringlog_io::Disk;
+use ringlog_log_state::{FORMAT_VERSION, format_version};
+use ringlog_state::metadata::CLUSTER_METADATA_TOPIC;
 
 use super::takeover::KAFKAS_META_PROPERTIES;
 use crate::shard::kernel::error::ShardError;

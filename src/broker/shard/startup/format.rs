@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use ringlog_base::types::Release;
-use ringlog_formats::log_state::{FirstQuorum, MetaProperties};
-use ringlog_machines::metadata::SecurityRecord;
-use ringlog_runtime::io::{Boxed, Disk, Reactor};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::{Boxed, Disk, Reactor};
+use ringlog_log_state::{FirstQuorum, MetaProperties};
+use ringlog_protocol::types::Release;
+use ringlog_state::metadata::SecurityRecord;
 
 use super::bootstrap;
 use super::directory_format::{META_PROPERTIES, Origin, origin, read_meta_properties};

@@ -12,9 +12,9 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::types::{PartitionIndex, TopicId, TopicIdPartition};
-use ringlog_formats::log_state::{decode_partition_metadata, encode_partition_metadata};
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_log_state::{decode_partition_metadata, encode_partition_metadata};
+use ringlog_protocol::types::{PartitionIndex, TopicId, TopicIdPartition};
+use ringlog_state::metadata::MetadataImage;
 
 /// The most bits by which a corrupt file may differ from the original. Topic IDs are random, so the
 /// files of two topics differ in dozens of bits.

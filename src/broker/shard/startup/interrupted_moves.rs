@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ringlog_base::types::{DirectoryId, TopicIdPartition, TopicPartition};
+use ringlog_protocol::types::{DirectoryId, TopicIdPartition, TopicPartition};
 use ringlog_storage::log::{LogDirectory, LogError};
 
 use super::identity::KnownTopics;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
+use ringlog_config::FULL_BUDGET_SHARDS_MAX;
 use ringlog_storage::log::JournalOptions;
 
 use crate::shard::kernel::core::Core;

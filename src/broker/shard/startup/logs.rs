@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::types::TopicIdPartition;
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_protocol::types::TopicIdPartition;
+use ringlog_state::metadata::MetadataImage;
 
 use super::journals;
 use crate::shard::kernel::core::Core;

@@ -6,13 +6,13 @@ use std::io::{Error, ErrorKind};
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog_base::types::Release;
-use ringlog_formats::log_state::{
+use ringlog_config::BrokerConfig;
+use ringlog_io::{Disk, Reactor};
+use ringlog_log_state::{
     CLUSTER_FORMAT_VERSION, FirstQuorum, MetaProperties, data_format_version, first_release,
     has_journal,
 };
-use ringlog_runtime::io::{Disk, Reactor};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_protocol::types::Release;
 use ringlog_storage::log::{LogError, may_be_of_flush};
 
 use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::types::{DirectoryId, Release, TopicId};
-use ringlog_formats::log_state::{FirstQuorum, MetaProperties};
-use ringlog_runtime::io::{Caveat, Disk, DiskFacts, FileLock, Reactor, WriteCache};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::{Caveat, Disk, DiskFacts, FileLock, Reactor, WriteCache};
+use ringlog_log_state::{FirstQuorum, MetaProperties};
+use ringlog_protocol::types::{DirectoryId, Release, TopicId};
 use ringlog_storage::log::{LogDirectory, is_foreign_entry};
 
 use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};

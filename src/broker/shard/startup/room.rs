@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
-use ringlog_runtime::io::{Disk, DiskFacts};
+use ringlog_io::{Disk, DiskFacts};
+use ringlog_state::metadata::CLUSTER_METADATA_TOPIC;
 use ringlog_storage::log::{
     LEADER_EPOCH_CHECKPOINT, RESERVE_FILE, extension, is_deleted_name, is_rewritten_file,
     may_be_of_flush, parse_segment_name, record_failed_flush,

@@ -9,13 +9,13 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ringlog_base::types::{
+use ringlog_io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_log_state::encode_partition_metadata;
+use ringlog_log_state::journal::ABSENT_FILE;
+use ringlog_protocol::types::{
     DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition, TopicPartition,
 };
-use ringlog_formats::log_state::encode_partition_metadata;
-use ringlog_formats::log_state::journal::ABSENT_FILE;
-use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
-use ringlog_runtime::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_state::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use ringlog_storage::log::{CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use ringlog_storage::log::{
     CoveragePoint, FLUSH_FAILED_PREFIX, LogDirectory, LogError, extension, is_deleted_name,

@@ -3,8 +3,8 @@
 
 use std::io::ErrorKind;
 
-use ringlog_runtime::io::Disk;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::Disk;
 
 use super::directory_format::{Origin, origin, read_meta_properties};
 use super::prepare::{Purpose, has_metadata};

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Weak};
 
-use ringlog_base::types::DirectoryId;
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_protocol::types::DirectoryId;
+use ringlog_state::metadata::MetadataImage;
 use ringlog_storage::remote::{RemoteError, Roster, Store};
 
 use super::standing::{complete_image, tiered_topics};

@@ -7,11 +7,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use ringlog_base::batch::{BatchIter, CrcCheck, checksum};
-use ringlog_base::types::Offset;
-use ringlog_machines::metadata::ConfigResource;
-use ringlog_runtime::io::store::Lane;
-use ringlog_settings::config::{Overrides, allows_unclean_election};
+use ringlog_config::{Overrides, allows_unclean_election};
+use ringlog_io::store::Lane;
+use ringlog_protocol::batch::{BatchIter, CrcCheck, checksum};
+use ringlog_protocol::types::Offset;
+use ringlog_state::metadata::ConfigResource;
 use ringlog_storage::log::LogError;
 use ringlog_storage::remote::{
     Claim, Listing, Manifest, ManifestName, PartitionKeys, RemoteError, Term, read_manifest,

@@ -14,9 +14,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset};
-use ringlog_formats::log_state::AbortedTransaction;
-use ringlog_runtime::io::{Notify, SharedPermit, SharedSemaphore};
+use ringlog_io::{Notify, SharedPermit, SharedSemaphore};
+use ringlog_log_state::AbortedTransaction;
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic, Offset};
 use ringlog_storage::remote::{SegmentId, SegmentIndex};
 
 /// Indexes get one part in this many of the memory.

@@ -4,12 +4,12 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use ringlog_base::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{KafkaErrorCode, Offset};
-use ringlog_formats::log_state::AbortedTransaction;
-use ringlog_runtime::io::SharedPermit;
-use ringlog_runtime::io::store::StoreErrorKind;
+use ringlog_io::SharedPermit;
+use ringlog_io::store::StoreErrorKind;
+use ringlog_log_state::AbortedTransaction;
+use ringlog_protocol::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{KafkaErrorCode, Offset};
 use ringlog_storage::remote::{
     Chunk, RemoteError, RemoteSegment, SegmentIndex, read_index, read_producers,
 };

@@ -1,8 +1,8 @@
 //! How tiered storage follows the shard's settings, moves and shutdown.
 
-use ringlog_base::metrics::Gauge;
-use ringlog_base::types::{Monotonic, ShardId};
-use ringlog_settings::config::{RemoteSettings, Settings};
+use ringlog_config::{RemoteSettings, Settings};
+use ringlog_protocol::metrics::Gauge;
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use super::session::{self, Leadership, Session};
 use super::state::{Tier, Tiering};

@@ -4,10 +4,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp};
-use ringlog_formats::log_state::{LeaderEpochCache, ProducerState};
-use ringlog_runtime::io::Boxed;
-use ringlog_settings::config::TopicConfig;
+use ringlog_config::TopicConfig;
+use ringlog_io::Boxed;
+use ringlog_log_state::{LeaderEpochCache, ProducerState};
+use ringlog_protocol::types::{KafkaErrorCode, Offset, Timestamp};
 use ringlog_storage::log::{ReadRequest, TimestampOffset};
 use ringlog_storage::remote::Limits;
 

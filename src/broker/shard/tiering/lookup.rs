@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchError, BatchIter, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, NO_LEADER_EPOCH,
 };
-use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp};
+use ringlog_protocol::types::{KafkaErrorCode, Offset, Timestamp};
 use ringlog_storage::log::{TimestampOffset, first_of_batch, latest_of_batch};
 use ringlog_storage::remote::{Manifest, RemoteError, RemoteSegment, SegmentIndex};
 

@@ -10,7 +10,7 @@
 
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
+use ringlog_protocol::types::Offset;
 use ringlog_storage::remote::{Listing, Manifest, RemoteError, RemoteSegment, read_quarantine};
 
 use super::rules::{Expectation, Origin, mark_of};

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_settings::config::disable_count;
+use ringlog_config::disable_count;
 use ringlog_storage::remote::deletion::Borrowers;
 use ringlog_storage::remote::{Claim, Manifest, Term};
 

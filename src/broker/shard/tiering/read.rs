@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
-use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_protocol::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
+use ringlog_protocol::types::{KafkaErrorCode, Offset};
 use ringlog_storage::log::ReadRequest;
 use ringlog_storage::remote::{Manifest, RemoteSegment, SegmentIndex};
 

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use ringlog_base::types::Offset;
+use ringlog_protocol::types::Offset;
 use ringlog_storage::log::LogError;
 use ringlog_storage::remote::{Manifest, RemoteSegment, find_fault};
 

@@ -5,9 +5,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{Monotonic, Offset, ShardId};
-use ringlog_settings::config::RemoteSettings;
+use ringlog_config::RemoteSettings;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{Monotonic, Offset, ShardId};
 use ringlog_storage::log::LogError;
 use ringlog_storage::remote::{Manifest, RemoteError, Scan, SegmentId};
 

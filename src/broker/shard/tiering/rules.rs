@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck};
-use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
-use ringlog_formats::log_state::LogState;
+use ringlog_log_state::LogState;
+use ringlog_protocol::batch::{BatchHeader, BatchIter, CrcCheck};
+use ringlog_protocol::types::{LeaderEpoch, Offset, Timestamp};
 use ringlog_storage::log::FutureSegment;
 use ringlog_storage::remote::{Limits, Manifest, RemoteSegment, Term};
 

@@ -1,9 +1,9 @@
 //! The producer state with which a replica starts at its leader's local start offset. Without it,
 //! the replica would store a retry of an earlier batch twice when it becomes the leader.
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::ProducerState;
+use ringlog_log_state::ProducerState;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::Offset;
 use ringlog_storage::remote::{PartitionKeys, RemoteError, Store, read_newest, read_producers};
 
 use super::state::{Activity, Tier, Tiering};

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{LeaderEpoch, Monotonic, Offset};
-use ringlog_formats::log_state::AbortedTransaction;
-use ringlog_machines::metadata::ConfigResource;
-use ringlog_runtime::io::store::Lane;
-use ringlog_runtime::io::{Notify, Semaphore};
-use ringlog_settings::config::{DISABLE_COUNT, RESTORED_FROM};
+use ringlog_config::{DISABLE_COUNT, RESTORED_FROM};
+use ringlog_io::store::Lane;
+use ringlog_io::{Notify, Semaphore};
+use ringlog_log_state::AbortedTransaction;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{LeaderEpoch, Monotonic, Offset};
+use ringlog_state::metadata::ConfigResource;
 use ringlog_storage::log::LogError;
 use ringlog_storage::remote::catalog::Descriptor;
 use ringlog_storage::remote::{

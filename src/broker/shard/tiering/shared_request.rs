@@ -4,7 +4,7 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringlog_runtime::io::Semaphore;
+use ringlog_io::Semaphore;
 
 /// Runs one request for each key at a time. Callers that arrive meanwhile share the next one, so no
 /// result is older than its call.

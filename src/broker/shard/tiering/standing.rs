@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::types::{DirectoryId, Monotonic, Offset, Timestamp, TopicId};
-use ringlog_machines::metadata::{ConfigResource, MetadataImage};
-use ringlog_settings::config::is_tiered;
+use ringlog_config::is_tiered;
+use ringlog_protocol::types::{DirectoryId, Monotonic, Offset, Timestamp, TopicId};
+use ringlog_state::metadata::{ConfigResource, MetadataImage};
 use ringlog_storage::remote::{Lease, Location, RemoteError, Store, deletion};
 
 use super::admission::Admission;

@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::types::{LeaderEpoch, Monotonic, Offset, TopicId};
-use ringlog_runtime::io::store::ObjectStore;
-use ringlog_runtime::io::{Reactor, SharedSemaphore};
-use ringlog_settings::config::{BrokerConfig, RemoteSettings, TieringConfig};
+use ringlog_config::{BrokerConfig, RemoteSettings, TieringConfig};
+use ringlog_io::store::ObjectStore;
+use ringlog_io::{Reactor, SharedSemaphore};
+use ringlog_protocol::types::{LeaderEpoch, Monotonic, Offset, TopicId};
 use ringlog_storage::remote::catalog::Descriptor;
 use ringlog_storage::remote::deletion::Borrowers;
 use ringlog_storage::remote::{Limits, RemoteError, Store, Term, topic_directory};

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{Monotonic, Timestamp, TopicId};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{Monotonic, Timestamp, TopicId};
 use ringlog_storage::remote::deletion::{Deletion, Evidence, delete_topic};
 use ringlog_storage::remote::{RemoteError, Roster, Store, Term, catalog};
 

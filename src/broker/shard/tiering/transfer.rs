@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::{Counter, Work};
-use ringlog_base::types::{Monotonic, Offset};
-use ringlog_runtime::io::store::{Lane, StoreErrorKind};
-use ringlog_runtime::io::{SharedPermit, Task};
+use ringlog_io::store::{Lane, StoreErrorKind};
+use ringlog_io::{SharedPermit, Task};
+use ringlog_protocol::metrics::{Counter, Work};
+use ringlog_protocol::types::{Monotonic, Offset};
 use ringlog_storage::remote::Claim;
 
 use super::rounds::backoff;

@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, checksum, empty_batch,
 };
-use ringlog_base::metrics::{Counter, Work};
-use ringlog_base::types::{Offset, Release};
-use ringlog_machines::partition::Isolation;
+use ringlog_protocol::metrics::{Counter, Work};
+use ringlog_protocol::types::{Offset, Release};
+use ringlog_state::partition::Isolation;
 use ringlog_storage::log::{LogError, ReadBatches, ReadRequest};
 use ringlog_storage::remote::{
     Chunk, Claim, INDEX_SIZE_MAX, RemoteSegment, SEGMENTS_MAX, SegmentId, SegmentIndex,

@@ -6,18 +6,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::Gauge;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
-use ringlog_base::protocol::messages::write_txn_markers_request::WritableTxnMarker;
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_machines::coordinator::transactions::{
+use ringlog_config::{BrokerConfig, Settings, TransactionSettings};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use ringlog_protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use ringlog_protocol::metrics::Gauge;
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_state::coordinator::transactions::{
     TransactionCall, TransactionCoordinator, TransactionLoader, TransactionRequest,
     TransactionResponse,
 };
-use ringlog_machines::coordinator::{MemoryBudget, StateMachine};
-use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
-use ringlog_settings::config::{BrokerConfig, Settings, TransactionSettings};
+use ringlog_state::coordinator::{MemoryBudget, StateMachine};
+use ringlog_state::metadata::TRANSACTION_STATE_TOPIC;
 
 use super::enlist::PendingEnlistments;
 use super::markers;

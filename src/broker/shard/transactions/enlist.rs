@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::add_partitions_to_txn_request::{
+use ringlog_io::{OneshotSender, oneshot};
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use ringlog_base::protocol::messages::add_partitions_to_txn_response::{
+use ringlog_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
-use ringlog_base::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use ringlog_base::types::{KafkaErrorCode, PartitionIndex};
-use ringlog_machines::coordinator::transactions::{
+use ringlog_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use ringlog_protocol::types::{KafkaErrorCode, PartitionIndex};
+use ringlog_state::coordinator::transactions::{
     Partitions, Producer, TransactionCall, TransactionResponse,
 };
-use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
-use ringlog_runtime::io::{OneshotSender, oneshot};
+use ringlog_state::metadata::TRANSACTION_STATE_TOPIC;
 
 use super::coordinators::Transactions;
 use crate::shard::kernel::core::Shard;

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::batch::TransactionMarker;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::protocol::messages::write_txn_markers_request::{
+use ringlog_client::client::Backoff;
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::batch::TransactionMarker;
+use ringlog_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
-use ringlog_base::protocol::messages::write_txn_markers_response::WritableTxnMarkerResult;
-use ringlog_base::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
-use ringlog_base::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
-use ringlog_clients::client::Backoff;
-use ringlog_machines::coordinator::transactions::{Decision, Partitions, TransactionResponse};
+use ringlog_protocol::messages::write_txn_markers_response::WritableTxnMarkerResult;
+use ringlog_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use ringlog_protocol::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
+use ringlog_state::coordinator::transactions::{Decision, Partitions, TransactionResponse};
 
 use super::coordinators::{TransactionHost, Transactions};
 use crate::shard::coordinators::host::now;

@@ -1,4 +1,4 @@
-//! Runs the [transaction coordinators](ringlog_machines::coordinator::transactions) that a shard
+//! Runs the [transaction coordinators](ringlog_state::coordinator::transactions) that a shard
 //! leads, and carries the calls between them and partition leaders, on this node or another.
 
 pub(super) mod coordinators;

@@ -7,8 +7,8 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{AbortSummary, AbortedTransaction};
+use ringlog_log_state::{AbortSummary, AbortedTransaction};
+use ringlog_protocol::types::Offset;
 
 use super::aborted_files;
 use crate::log::abort_index::{AbortIndex, Entries};

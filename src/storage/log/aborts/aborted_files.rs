@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{AbortedTransaction, LogState, ProducerState, SNAPSHOT_SIZE_MAX};
-use ringlog_runtime::io::{Disk, OpenOptions};
+use ringlog_io::{Disk, OpenOptions};
+use ringlog_log_state::{AbortedTransaction, LogState, ProducerState, SNAPSHOT_SIZE_MAX};
+use ringlog_protocol::types::Offset;
 
 use crate::log::index::entries::SegmentIndex;
 use crate::log::replay::batches::SegmentScan;

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use ringlog_base::metrics::Work;
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{Notify, Semaphore};
+use ringlog_io::{Notify, Semaphore};
+use ringlog_protocol::metrics::Work;
+use ringlog_protocol::types::Monotonic;
 
 use super::advance;
 use crate::log::directory_io::DirectoryIo;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchError, BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, Record, RecordIter,
     write_placeholder, write_retained,
 };
-use ringlog_base::types::{Offset, Timestamp};
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::key_map::KeyMap;
 use super::markers::Markers;

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchHeader, Codec, HEADER_SIZE};
-use ringlog_base::metrics::Counter;
-use ringlog_formats::log_state::BatchDigest;
-use ringlog_runtime::io::{File, IoClass};
+use ringlog_io::{File, IoClass};
+use ringlog_log_state::BatchDigest;
+use ringlog_protocol::batch::{BatchHeader, Codec, HEADER_SIZE};
+use ringlog_protocol::metrics::Counter;
 
 use super::job::Job;
 use crate::log::read::continuity::Continuity;

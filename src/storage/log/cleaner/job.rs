@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{Monotonic, Offset, Timestamp};
-use ringlog_settings::config::{CleanerConfig, CompactionConfig};
+use ringlog_config::{CleanerConfig, CompactionConfig};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{Monotonic, Offset, Timestamp};
 
 use super::resources::{BrokenCleaning, CleanerResources, QueueTicket};
 use crate::log::LogError;

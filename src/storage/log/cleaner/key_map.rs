@@ -13,7 +13,7 @@
 
 use std::hash::{Hasher, SipHasher};
 
-use ringlog_base::types::Offset;
+use ringlog_protocol::types::Offset;
 
 use super::resources::PassShare;
 

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::{ProducerEpoch, ProducerId};
-use ringlog_formats::log_state::ProducerState;
+use ringlog_log_state::ProducerState;
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::{ProducerEpoch, ProducerId};
 
 pub(super) struct Markers {
     /// The producers whose next marker is needed.

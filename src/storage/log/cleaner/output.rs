@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck, empty_batch};
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::{AbortedTransaction, BatchDigest, SegmentManifest};
-use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
+use ringlog_io::{File, IoClass, WRITE_UNIT};
+use ringlog_log_state::{AbortedTransaction, BatchDigest, SegmentManifest};
+use ringlog_protocol::batch::{BatchHeader, BatchIter, CrcCheck, empty_batch};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::filter::{Retained, earliest};
 use super::job::Job;

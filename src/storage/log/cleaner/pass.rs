@@ -3,10 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::batch::Decompressor;
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{BatchDigest, SegmentManifest};
+use ringlog_log_state::{BatchDigest, SegmentManifest};
+use ringlog_protocol::batch::Decompressor;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::Offset;
 
 use super::filter::{Fault, Filter, Retained, earliest};
 use super::input::{Input, Slice};

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::{Offset, Timestamp};
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::filter::has_passed;
 use super::job::Job;

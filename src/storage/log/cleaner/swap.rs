@@ -14,7 +14,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
+use ringlog_protocol::types::Offset;
 
 use super::input::check_in_use;
 use super::job::Job;

@@ -6,10 +6,10 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog_base::batch::{BatchIter, CrcCheck, ScanEnd};
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{BatchDigest, FormatError, SegmentManifest};
-use ringlog_runtime::io::{DirEntry, IoClass, OpenOptions};
+use ringlog_io::{DirEntry, IoClass, OpenOptions};
+use ringlog_log_state::{BatchDigest, FormatError, SegmentManifest};
+use ringlog_protocol::batch::{BatchIter, CrcCheck, ScanEnd};
+use ringlog_protocol::types::Offset;
 
 use super::swap::{self, CLEANED, SWAP_MANIFEST};
 use crate::log::names::SMALL_FILE_SIZE_MAX;

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::batch::{
+use ringlog_protocol::batch::{
     BatchError, BatchHeader, BatchIter, BatchView, ControlRecord, CrcCheck, Decompressor,
     RecordIter,
 };
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{Offset, ProducerId};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{Offset, ProducerId};
 
 use super::job::Job;
 use crate::log::read::reader;

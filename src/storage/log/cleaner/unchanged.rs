@@ -3,8 +3,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::SegmentManifest;
+use ringlog_log_state::SegmentManifest;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::input::{Input, check_in_use};
 use super::job::Job;

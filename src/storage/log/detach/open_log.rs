@@ -5,9 +5,9 @@ use std::mem::take;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use ringlog_base::types::{Offset, TopicId, TopicPartition};
-use ringlog_formats::log_state::{LogState, ProducerReset};
-use ringlog_runtime::io::{DetachedFile, File, Semaphore};
+use ringlog_io::{DetachedFile, File, Semaphore};
+use ringlog_log_state::{LogState, ProducerReset};
+use ringlog_protocol::types::{Offset, TopicId, TopicPartition};
 
 use super::segments::{DetachedSegment, SegmentTable};
 use crate::log::copied_cells::copied_cells;

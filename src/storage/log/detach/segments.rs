@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::SegmentManifest;
-use ringlog_runtime::io::{CachedFile, DetachedCachedFile, Notify};
+use ringlog_io::{CachedFile, DetachedCachedFile, Notify};
+use ringlog_log_state::SegmentManifest;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use crate::log::LogDirectory;
 use crate::log::abort_index::{AbortIndex, DetachedAborts};

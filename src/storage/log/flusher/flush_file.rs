@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ringlog_runtime::io::{DeviceFlush, Disk, DiskFacts, FileSystem, WRITE_UNIT};
+use ringlog_io::{DeviceFlush, Disk, DiskFacts, FileSystem, WRITE_UNIT};
 
 use super::measure::measure_once;
 use crate::log::directory_io::DirectoryIo;

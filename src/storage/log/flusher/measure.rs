@@ -7,10 +7,10 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{
+use ringlog_io::{
     Disk, File, FileSystem, IoClass, OpenOptions, Reactor, Task, WRITE_UNIT, WriteCache,
 };
+use ringlog_protocol::types::Monotonic;
 
 use crate::log::directory_io::DirectoryIo;
 use crate::log::schedule::DiskSizes;

@@ -141,7 +141,7 @@ impl IndexCache {
 
 #[cfg(test)]
 mod tests {
-    use ringlog_formats::log_state::OffsetIndexEntry;
+    use ringlog_log_state::OffsetIndexEntry;
 
     use super::*;
 

@@ -1,9 +1,9 @@
 //! The part of a segment's two sparse indexes that is in memory: the entries that its files lack,
 //! and their last block.
 
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
+use ringlog_log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use crate::log::extension;
 

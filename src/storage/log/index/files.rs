@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::path::Path;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
-use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT, is_out_of_space};
+use ringlog_io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT, is_out_of_space};
+use ringlog_log_state::{OffsetIndexEntry, TimeIndexEntry};
+use ringlog_protocol::types::Offset;
 
 use super::entries::{BLOCK_LENGTH, Entry, SegmentIndex, decode_entries};
 use crate::log::segment_files::remove_files;

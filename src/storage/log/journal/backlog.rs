@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use ringlog_base::types::TopicIdPartition;
-use ringlog_formats::log_state::journal_link::{FrameSet, JournalId, RetiredJournal};
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_log_state::journal_link::{FrameSet, JournalId, RetiredJournal};
+use ringlog_protocol::types::TopicIdPartition;
 
 use super::watch::Watched;
 use crate::log::{FixedRoute, FlushFault, StatedLimits};

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_base::types::{Offset, TopicIdPartition};
-use ringlog_formats::log_state::journal::{UNREPLAYED_FILE, continuing_batches};
-use ringlog_formats::log_state::journal_link::{FrameSet, JournalId, JournalLink, RetiredJournal};
+use ringlog_log_state::journal::{UNREPLAYED_FILE, continuing_batches};
+use ringlog_log_state::journal_link::{FrameSet, JournalId, JournalLink, RetiredJournal};
+use ringlog_protocol::types::{Offset, TopicIdPartition};
 
 use super::backlog::{BrokenJournal, Shared};
 use super::lifecycle::Journaling;

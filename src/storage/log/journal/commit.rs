@@ -11,10 +11,10 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::Distribution;
-use ringlog_base::types::Monotonic;
-use ringlog_formats::log_state::journal::{FRAME_HEADER_SIZE, Ring, frame_header, frame_size};
-use ringlog_runtime::io::{IoClass, Notify, WriteBuffer, is_out_of_space};
+use ringlog_io::{IoClass, Notify, WriteBuffer, is_out_of_space};
+use ringlog_log_state::journal::{FRAME_HEADER_SIZE, Ring, frame_header, frame_size};
+use ringlog_protocol::metrics::Distribution;
+use ringlog_protocol::types::Monotonic;
 
 use super::backlog::BrokenJournal;
 use super::rings::Journal;

@@ -10,9 +10,9 @@ use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ringlog_formats::log_state::journal::parse_ring_name;
-use ringlog_formats::log_state::{MetaProperties, journal_folder};
-use ringlog_runtime::io::{Caveat, DirEntry, Disk, DiskFacts, FileLock, WriteCache};
+use ringlog_io::{Caveat, DirEntry, Disk, DiskFacts, FileLock, WriteCache};
+use ringlog_log_state::journal::parse_ring_name;
+use ringlog_log_state::{MetaProperties, journal_folder};
 
 use super::backlog::Backlog;
 use super::load::read_ends;

@@ -12,8 +12,8 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{Lease, ShardId, TopicIdPartition};
-use ringlog_runtime::io::{Disk, DiskFacts, FileSystem, Semaphore};
+use ringlog_io::{Disk, DiskFacts, FileSystem, Semaphore};
+use ringlog_protocol::types::{Lease, ShardId, TopicIdPartition};
 
 use super::backlog::{BrokenJournal, Journals};
 use super::home::{Home, JournalFolder};

@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use ringlog_formats::log_state::journal_link::JournalLink;
+use ringlog_log_state::journal_link::JournalLink;
 
 use super::rings::Journal;
 use crate::log::log::LogInner;

@@ -6,13 +6,13 @@ use std::path::Path;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_formats::log_state::journal::{
+use ringlog_io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_log_state::journal::{
     FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, journal_shard, parse_ring_name,
     split_batches,
 };
-use ringlog_formats::log_state::journal_link::{FrameSet, RETIRED_FILE, RetiredJournal};
-use ringlog_formats::log_state::ring_ends::{RING_ENDS_FILE, RingEnds, outdated_journal};
-use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_log_state::journal_link::{FrameSet, RETIRED_FILE, RetiredJournal};
+use ringlog_log_state::ring_ends::{RING_ENDS_FILE, RingEnds, outdated_journal};
 
 use super::backlog::Backlog;
 use super::home::{Home, JournalFolder, list_files};

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use ringlog_runtime::io::{Disk, Origin};
+use ringlog_io::{Disk, Origin};
 
 use super::home::JournalFolder;
 use crate::log::LogError;

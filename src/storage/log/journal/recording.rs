@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_formats::log_state::journal::Ring;
+use ringlog_log_state::journal::Ring;
 
 use super::backlog::BrokenJournal;
 use super::rings::Journal;

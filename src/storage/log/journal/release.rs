@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use ringlog_base::metrics::Work;
-use ringlog_base::types::{Monotonic, TopicIdPartition};
-use ringlog_runtime::io::Notify;
+use ringlog_io::Notify;
+use ringlog_protocol::metrics::Work;
+use ringlog_protocol::types::{Monotonic, TopicIdPartition};
 
 use super::backlog::BrokenJournal;
 use super::rings::Journal;

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
-use ringlog_base::types::{Offset, TopicIdPartition};
-use ringlog_formats::log_state::LogState;
-use ringlog_formats::log_state::journal::{UNREPLAYED_FILE, order_batches};
-use ringlog_formats::log_state::journal_link::JournalLink;
+use ringlog_log_state::LogState;
+use ringlog_log_state::journal::{UNREPLAYED_FILE, order_batches};
+use ringlog_log_state::journal_link::JournalLink;
+use ringlog_protocol::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_protocol::types::{Offset, TopicIdPartition};
 
 use super::backlog::BrokenJournal;
 use super::claim::Claim;

@@ -12,16 +12,16 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use ringlog_base::types::{Offset, PartitionIndex, TopicIdPartition};
-use ringlog_formats::log_state::decode_partition_metadata;
-use ringlog_formats::log_state::journal::{
+use ringlog_io::{DirEntry, OpenOptions};
+use ringlog_log_state::decode_partition_metadata;
+use ringlog_log_state::journal::{
     JOURNAL_HEADER_SIZE, Ring, UNREPLAYED_FILE, journal_shard, order_batches, parse_ring_name,
 };
-use ringlog_formats::log_state::journal_link::{
+use ringlog_log_state::journal_link::{
     FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
 };
-use ringlog_formats::log_state::ring_ends::RING_ENDS_FILE;
-use ringlog_runtime::io::{DirEntry, OpenOptions};
+use ringlog_log_state::ring_ends::RING_ENDS_FILE;
+use ringlog_protocol::types::{Offset, PartitionIndex, TopicIdPartition};
 
 use super::backlog::{BrokenJournal, Entry};
 use super::load::OldJournals;

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 use crate::log::segment::{align_down, align_up};
 

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::types::TopicIdPartition;
-use ringlog_formats::log_state::journal::{
+use ringlog_io::{File, IoClass, MappedFile};
+use ringlog_log_state::journal::{
     FRAME_DIVISOR, JOURNAL_HEADER_SIZE, JournalHeader, Ring, frame_header, frame_size,
 };
-use ringlog_formats::log_state::journal_link::JournalId;
-use ringlog_runtime::io::{File, IoClass, MappedFile};
+use ringlog_log_state::journal_link::JournalId;
+use ringlog_protocol::types::TopicIdPartition;
 
 use super::commit::{self, Commits};
 use super::home::Home;

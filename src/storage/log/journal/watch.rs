@@ -9,10 +9,10 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ringlog_formats::log_state::journal::Ring;
-use ringlog_formats::log_state::journal_link::JournalId;
-use ringlog_formats::log_state::ring_ends::{RING_ENDS_FILE, RingEnds};
-use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_log_state::journal::Ring;
+use ringlog_log_state::journal_link::JournalId;
+use ringlog_log_state::ring_ends::{RING_ENDS_FILE, RingEnds};
 
 use super::lifecycle::Journaling;
 use crate::log::log::LogInner;

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ringlog_base::types::{Offset, TopicId, TopicPartition};
-use ringlog_formats::log_state::encode_offsets;
+use ringlog_log_state::encode_offsets;
+use ringlog_protocol::types::{Offset, TopicId, TopicPartition};
 
 use crate::log::LogError;
 use crate::log::directory_io::DirectoryIo;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{AbortSummary, AbortedTransaction, RecoveryCheckpoint};
+use ringlog_log_state::{AbortSummary, AbortedTransaction, RecoveryCheckpoint};
+use ringlog_protocol::types::Offset;
 
 use crate::log::abort_index::AbortIndex;
 use crate::log::aborts::aborted_files;

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::journal::UNREPLAYED_FILE;
-use ringlog_runtime::io::DirEntry;
+use ringlog_io::DirEntry;
+use ringlog_log_state::journal::UNREPLAYED_FILE;
+use ringlog_protocol::types::Offset;
 
 use super::truncated;
 use crate::log::names::STRAY_SUFFIX;

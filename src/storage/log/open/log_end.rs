@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use ringlog_base::types::Offset;
+use ringlog_protocol::types::Offset;
 
 use crate::log::open::Opening;
 use crate::log::recovery::cut::{truncate_file, zero_after};

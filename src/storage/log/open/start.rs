@@ -1,11 +1,11 @@
 //! Where recovery begins: at the newest checkpoint, or without one at the first segment.
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{
+use ringlog_io::{File, IoClass};
+use ringlog_log_state::{
     FoundCheckpoints, LogState, OffsetIndexEntry, ProducerState, RecoveryCheckpoint,
     SNAPSHOT_SIZE_MAX,
 };
-use ringlog_runtime::io::{File, IoClass};
+use ringlog_protocol::types::Offset;
 
 use crate::log::index::entries::{Entry, SegmentIndex, before_last_block};
 use crate::log::index::files::read_entries;

@@ -6,8 +6,8 @@
 use std::ops::Range;
 use std::path::Path;
 
-use ringlog_base::types::Offset;
-use ringlog_runtime::io::{Disk, IoClass, OpenOptions};
+use ringlog_io::{Disk, IoClass, OpenOptions};
+use ringlog_protocol::types::Offset;
 
 use crate::log::LogError;
 use crate::log::names::TRUNCATED_SUFFIX;

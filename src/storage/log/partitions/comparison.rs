@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::io::Result;
 use std::path::Path;
 
-use ringlog_base::batch::{BatchIter, CrcCheck, ScanEnd};
-use ringlog_base::types::Offset;
-use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions};
+use ringlog_io::{Disk, File, IoClass, OpenOptions};
+use ringlog_protocol::batch::{BatchIter, CrcCheck, ScanEnd};
+use ringlog_protocol::types::Offset;
 
 use super::PartitionDirectories;
 use crate::log::{extension, parse_segment_name, segment_path};

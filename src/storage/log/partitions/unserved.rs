@@ -6,7 +6,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use ringlog_base::types::TopicPartition;
+use ringlog_protocol::types::TopicPartition;
 
 use super::PartitionDirectories;
 use crate::log::names::STRAY_SUFFIX;

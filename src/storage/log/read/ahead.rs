@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_base::batch::HEADER_SIZE;
-use ringlog_base::types::Offset;
-use ringlog_runtime::io::{IoClass, Semaphore};
+use ringlog_io::{IoClass, Semaphore};
+use ringlog_protocol::batch::HEADER_SIZE;
+use ringlog_protocol::types::Offset;
 
 use super::read_size;
 use super::reader::{COLD_READ_SIZE_MIN, Source};

@@ -7,9 +7,9 @@
 //! A cleaned segment has gaps. There the batch after a gap counts only once the next header shows
 //! that it ends in time, so that a corrupt base offset cannot make a consumer skip records.
 
-use ringlog_base::batch::{BatchHeader, BatchView, HEADER_SIZE};
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::SegmentManifest;
+use ringlog_log_state::SegmentManifest;
+use ringlog_protocol::batch::{BatchHeader, BatchView, HEADER_SIZE};
+use ringlog_protocol::types::Offset;
 
 use crate::log::BrokenRule;
 use crate::log::index::entries::IndexStart;

@@ -4,8 +4,8 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
-use ringlog_runtime::io::OpenOptions;
+use ringlog_io::OpenOptions;
+use ringlog_protocol::types::Offset;
 
 use crate::log::index::entries::SegmentIndex;
 use crate::log::index::files::FILE_SIZE_MAX;

@@ -11,8 +11,8 @@ use std::io::ErrorKind;
 use std::ops::Range;
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
+use ringlog_log_state::{OffsetIndexEntry, TimeIndexEntry};
+use ringlog_protocol::types::Offset;
 
 use super::{reader, sealed_index};
 use crate::log::index::cache::{Block, FileFacts};

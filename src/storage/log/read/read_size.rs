@@ -6,8 +6,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::batch::HEADER_SIZE;
-use ringlog_formats::log_state::OffsetIndexEntry;
+use ringlog_log_state::OffsetIndexEntry;
+use ringlog_protocol::batch::HEADER_SIZE;
 
 use super::index_search::{self, search_cached, up_to_offset, up_to_position};
 use super::reader::COLD_READ_SIZE_MIN;

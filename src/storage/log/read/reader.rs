@@ -11,10 +11,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::OffsetIndexEntry;
-use ringlog_runtime::io::{File, IoClass, OpenOptions, Permit, Semaphore};
+use ringlog_io::{File, IoClass, OpenOptions, Permit, Semaphore};
+use ringlog_log_state::OffsetIndexEntry;
+use ringlog_protocol::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_protocol::types::Offset;
 
 use super::continuity::Continuity;
 use super::{history, index_search, read_size};

@@ -5,9 +5,9 @@
 
 use std::rc::Rc;
 
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::LogState;
+use ringlog_log_state::LogState;
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::Offset;
 
 use super::reader::{self, ReadPermit};
 use crate::log::index::entries::{IndexedTime, SegmentIndex};

@@ -3,12 +3,12 @@
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
-use ringlog_base::batch::{
+use ringlog_log_state::TimeIndexEntry;
+use ringlog_protocol::batch::{
     BatchError, BatchIter, BatchView, Codec, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, Record,
     RecordIter,
 };
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::TimeIndexEntry;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::reader::read_cold;
 use super::{index_search, sealed_index};

@@ -13,11 +13,11 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::BatchDigest;
-use ringlog_runtime::io::{File, IoClass};
+use ringlog_io::{File, IoClass};
+use ringlog_log_state::BatchDigest;
+use ringlog_protocol::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::continuity::Continuity;
 use super::{index_search, reader, time_lookup};

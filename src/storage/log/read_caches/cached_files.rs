@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::rc::{Rc, Weak};
 
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{CachedFile, Disk};
+use ringlog_io::{CachedFile, Disk};
+use ringlog_protocol::types::Monotonic;
 
 use super::open_files::FileBudget;
 use crate::log::segment::Segment;

@@ -6,8 +6,8 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{Disk, Reactor, Semaphore, Task};
+use ringlog_io::{Disk, Reactor, Semaphore, Task};
+use ringlog_protocol::types::Monotonic;
 
 use super::open_files::DirectFiles;
 use crate::log::COLD_READ_SIZE;

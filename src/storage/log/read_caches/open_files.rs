@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
-use ringlog_base::types::{Lease, LeasePool};
+use ringlog_protocol::types::{Lease, LeasePool};
 
 use crate::log::segment::Segment;
 

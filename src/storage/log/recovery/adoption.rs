@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
-use ringlog_base::types::{Offset, TopicId};
-use ringlog_formats::log_state::{
+use ringlog_io::{File, IoClass, OpenOptions, Reactor};
+use ringlog_log_state::{
     AbortSummary, AbortedTransaction, LeaderEpochCache, LogState, ProducerState,
     RecoveryCheckpoint, decode_partition_metadata,
 };
-use ringlog_runtime::io::{File, IoClass, OpenOptions, Reactor};
+use ringlog_protocol::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_protocol::types::{Offset, TopicId};
 
 use super::remainder::MAGIC_END;
 use crate::log::checkpoint::file_contents;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ringlog_runtime::io::{Disk, File, IoClass, WRITE_UNIT, is_out_of_space};
+use ringlog_io::{Disk, File, IoClass, WRITE_UNIT, is_out_of_space};
 
 use crate::log::LogError;
 use crate::log::segment::{align_down, align_up};

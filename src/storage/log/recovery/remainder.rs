@@ -1,8 +1,8 @@
 //! Examines the bytes after a segment's valid batches: torn writes and, in a recycled file, the
 //! batches of the segment that used it before.
 
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::Offset;
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::Offset;
 
 /// Bytes of a header up to and including the magic.
 pub const MAGIC_END: usize = 17;

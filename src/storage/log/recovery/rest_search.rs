@@ -5,7 +5,7 @@
 //! record values, which can imitate anything; [`Suspects`] decides which finds count.
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchHeader, CRC_START, HEADER_SIZE};
+use ringlog_protocol::batch::{BatchHeader, CRC_START, HEADER_SIZE};
 
 use super::judgement::Unflushed;
 use super::remainder::{RestBounds, RestWalk};

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{AbortedTransaction, LogState};
+use ringlog_log_state::{AbortedTransaction, LogState};
+use ringlog_protocol::types::Offset;
 
 use crate::log::index::entries::SegmentIndex;
 use crate::log::replay::batches::ScanStop;

@@ -14,8 +14,8 @@
 //!   limit, so a value there proves corruption as well as a batch does.
 //! - Whether or not a batch counts, recovery saves it before it truncates.
 
-use ringlog_base::batch::{BatchHeader, CRC_START, HEADER_SIZE};
-use ringlog_base::types::Offset;
+use ringlog_protocol::batch::{BatchHeader, CRC_START, HEADER_SIZE};
+use ringlog_protocol::types::Offset;
 
 use super::judgement::Unflushed;
 use super::remainder::{Remainder, RestBounds};

@@ -16,9 +16,9 @@
 //! - The segment overwrites the mark when it gets there, so a nearly full file may have none.
 //! - The mark names its segment, so that one from an earlier use of the file is ignored.
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::LogState;
-use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
+use ringlog_io::{File, IoClass, WRITE_UNIT};
+use ringlog_log_state::LogState;
+use ringlog_protocol::types::Offset;
 
 use crate::log::LogError;
 use crate::log::index::entries::SegmentIndex;

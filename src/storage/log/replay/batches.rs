@@ -3,13 +3,13 @@
 use std::cell::RefCell;
 use std::path::Path;
 
-use ringlog_base::batch::{
+use ringlog_io::{File, IoClass};
+use ringlog_log_state::{AbortedTransaction, LogState, ProducerBatch, ProducerReset};
+use ringlog_protocol::batch::{
     BatchHeader, BatchIter, BatchView, ControlRecord, CrcCheck, DECOMPRESSED_SIZE_MAX,
     Decompressor, RecordIter, ScanEnd,
 };
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::{AbortedTransaction, LogState, ProducerBatch, ProducerReset};
-use ringlog_runtime::io::{File, IoClass};
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::mixed::{MixedCheck, Origin, StoredHeader};
 use crate::log::LogError;

@@ -14,10 +14,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchHeader, CRC_START};
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::journal::order_batches;
-use ringlog_runtime::io::SECTOR_SIZE;
+use ringlog_io::SECTOR_SIZE;
+use ringlog_log_state::journal::order_batches;
+use ringlog_protocol::batch::{BatchHeader, CRC_START};
+use ringlog_protocol::types::Offset;
 
 const OFFSET_SIZE: u64 = size_of::<Offset>() as u64;
 

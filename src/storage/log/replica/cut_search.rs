@@ -12,12 +12,12 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
-use ringlog_base::types::{Offset, ProducerId};
-use ringlog_formats::log_state::{
+use ringlog_io::{File, IoClass, OpenOptions};
+use ringlog_log_state::{
     LogState, OffsetIndexEntry, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX,
 };
-use ringlog_runtime::io::{File, IoClass, OpenOptions};
+use ringlog_protocol::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_protocol::types::{Offset, ProducerId};
 
 use super::truncation::TruncationPoint;
 use crate::log::abort_index::AbortIndex;

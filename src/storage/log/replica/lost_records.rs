@@ -5,8 +5,8 @@
 
 use std::path::PathBuf;
 
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::{LeaderEpoch, Offset, TopicId};
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::{LeaderEpoch, Offset, TopicId};
 
 use crate::log::names::identified_name;
 use crate::log::read::reader::read_cold;

@@ -9,12 +9,12 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_base::batch::{
+use ringlog_log_state::ProducerReset;
+use ringlog_protocol::batch::{
     BatchError, BatchIter, BatchView, CrcCheck, Decompressor, HEAD_SIZE, NO_LEADER_EPOCH,
     NO_TIMESTAMP, ScanEnd, empty_batch, gap_batch,
 };
-use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
-use ringlog_formats::log_state::ProducerReset;
+use ringlog_protocol::types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::log::log::LogInner;
 use crate::log::replay::mixed::can_tear_into_gap;

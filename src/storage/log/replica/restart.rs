@@ -9,8 +9,8 @@
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
+use ringlog_log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
+use ringlog_protocol::types::Offset;
 
 use super::truncation::{self, TruncationPoint};
 use crate::log::index::entries::SegmentIndex;

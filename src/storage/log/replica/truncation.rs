@@ -12,9 +12,9 @@
 
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::LogState;
-use ringlog_runtime::io::{Boxed, File, IoClass, Permit, WRITE_UNIT};
+use ringlog_io::{Boxed, File, IoClass, Permit, WRITE_UNIT};
+use ringlog_log_state::LogState;
+use ringlog_protocol::types::Offset;
 
 use super::cut_search::find_truncation;
 use crate::log::index::entries::SegmentIndex;

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{ClockReading, Offset, Timestamp};
+use ringlog_protocol::types::{ClockReading, Offset, Timestamp};
 
 use crate::log::log::LogInner;
 use crate::log::read::history;

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_formats::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
+use ringlog_log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
+use ringlog_protocol::types::{Offset, Timestamp};
 
 use super::log_start;
 use crate::log::read::time_lookup::sure_max_timestamp;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use ringlog_base::types::Offset;
+use ringlog_protocol::types::Offset;
 
 /// A prefix of a log. Its bytes count from the opening of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

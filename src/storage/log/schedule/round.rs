@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::SharedNotify;
+use ringlog_io::SharedNotify;
+use ringlog_protocol::types::Monotonic;
 
 /// After this time, a round holds nothing back, and a stalled shard misses the next ones. A choice:
 /// it should exceed a round of a busy disk, and it bounds how long one shard delays the others.

@@ -9,8 +9,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, Offset};
-use ringlog_runtime::io::OPERATION_SIZE_MAX;
+use ringlog_io::OPERATION_SIZE_MAX;
+use ringlog_protocol::types::{Monotonic, Offset};
 
 use self::placement::SLOW_WRITE_TIME;
 use super::round::{ROUND_TIME_MAX, SharedRound};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringlog_runtime::io::OPERATION_SIZE_MAX;
+use ringlog_io::OPERATION_SIZE_MAX;
 
 /// Fewer new bytes take the journal, because a segment write is padded to whole units of 4 KiB.
 /// A choice: less wastes bandwidth on padding, and more writes more bytes twice.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
-use ringlog_base::types::{Monotonic, Offset};
+use ringlog_protocol::types::{Monotonic, Offset};
 
 use super::round::{ROUND_TIME_MAX, SharedRound};
 use super::*;

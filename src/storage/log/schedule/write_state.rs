@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use ringlog_base::types::Offset;
-use ringlog_runtime::io::WRITE_UNIT;
+use ringlog_io::WRITE_UNIT;
+use ringlog_protocol::types::Offset;
 
 use super::coverage::{Coverage, Mark, Run};
 use super::sizes::{EFFICIENT_SIZE_MIN, SMALL_SIZE_MAX};

@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{CachedFile, FileStamp, Semaphore};
+use ringlog_io::{CachedFile, FileStamp, Semaphore};
+use ringlog_protocol::types::Monotonic;
 
 use super::Segment;
 use super::runs::VerifiedRuns;

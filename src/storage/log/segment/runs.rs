@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ringlog_base::types::Offset;
+use ringlog_protocol::types::Offset;
 
 use crate::log::ReadRequest;
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize};
 
-use ringlog_runtime::io::SharedNotify;
+use ringlog_io::SharedNotify;
 
 /// Bytes that a shard claims in advance, or settles, at a time.
 const STEP: u64 = 64 << 10;

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 use super::space_budget::{ShardSpace, SpaceBudget, SpaceLevel};
 use crate::log::LogError;

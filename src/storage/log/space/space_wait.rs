@@ -12,7 +12,7 @@ use std::io::{Error, Result};
 use std::path::Path;
 use std::time::Duration;
 
-use ringlog_runtime::io::is_out_of_space;
+use ringlog_io::is_out_of_space;
 
 use super::space_monitor::DirectorySpace;
 use crate::log::LogError;

@@ -5,10 +5,10 @@ mod link;
 
 use std::cell::{Cell, RefCell};
 
-use ringlog_base::types::{Monotonic, Offset};
-use ringlog_formats::log_state::RecoveryCheckpoint;
-use ringlog_formats::log_state::journal_link::JournalLink;
-use ringlog_runtime::io::{File, Permit, Semaphore};
+use ringlog_io::{File, Permit, Semaphore};
+use ringlog_log_state::RecoveryCheckpoint;
+use ringlog_log_state::journal_link::JournalLink;
+use ringlog_protocol::types::{Monotonic, Offset};
 
 use crate::log::LogError;
 use crate::log::segment::{Segment, align_down};

@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use ringlog_base::types::{Offset, Timestamp};
-use ringlog_runtime::io::{Permit, Semaphore};
+use ringlog_io::{Permit, Semaphore};
+use ringlog_protocol::types::{Offset, Timestamp};
 
 pub(in crate::log) struct CleanerState {
     running: Semaphore,

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
 
-use ringlog_base::types::{Monotonic, Offset};
-use ringlog_formats::log_state::SegmentManifest;
+use ringlog_log_state::SegmentManifest;
+use ringlog_protocol::types::{Monotonic, Offset};
 
 /// Swaps whose offset ranges are remembered. A response older than these counts as changed.
 const SWAP_COUNT_MAX: usize = 256;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
-use ringlog_runtime::io::Semaphore;
+use ringlog_io::Semaphore;
+use ringlog_protocol::types::Offset;
 
 use crate::log::read_caches::cold_reads::AheadData;
 

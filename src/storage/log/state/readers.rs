@@ -4,7 +4,7 @@ use std::any::Any;
 use std::sync::Weak;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, Offset};
+use ringlog_protocol::types::{Monotonic, Offset};
 
 /// A log follows at most this many readers. Others grow the cache only by missing it.
 const READERS_MAX: usize = 16;

@@ -2,9 +2,9 @@
 
 use std::cell::Cell;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::ProducerReset;
-use ringlog_runtime::io::Semaphore;
+use ringlog_io::Semaphore;
+use ringlog_log_state::ProducerReset;
+use ringlog_protocol::types::Offset;
 
 /// The replication state of an open log.
 pub(in crate::log) struct ReplicationState {

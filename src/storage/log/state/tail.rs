@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use ringlog_base::batch::HEAD_SIZE;
-use ringlog_base::types::{Offset, prefetch};
-use ringlog_runtime::io::{BufferFiller, WRITE_UNIT};
+use ringlog_io::{BufferFiller, WRITE_UNIT};
+use ringlog_protocol::batch::HEAD_SIZE;
+use ringlog_protocol::types::{Offset, prefetch};
 
 use crate::log::schedule::{Mark, Run};
 use crate::log::segment::Segment;

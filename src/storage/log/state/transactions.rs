@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use ringlog_base::types::Offset;
-use ringlog_runtime::io::Semaphore;
+use ringlog_io::Semaphore;
+use ringlog_protocol::types::Offset;
 
 /// An open log's transaction state, apart from its producer state.
 pub(in crate::log) struct TransactionState {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ringlog_base::types::Offset;
+use ringlog_protocol::types::Offset;
 
 use crate::log::parse_truncated_name;
 

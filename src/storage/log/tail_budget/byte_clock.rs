@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ringlog_base::types::ShardId;
+use ringlog_protocol::types::ShardId;
 
 /// A shard advances the clock in steps of this size, so that cores rarely share a write. A choice:
 /// larger steps make the clock less exact.

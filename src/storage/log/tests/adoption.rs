@@ -1,7 +1,7 @@
 //! Imports, reads, recovers and corrupts logs that Kafka has written and compacted.
 
-use ringlog_base::batch::HEADER_SIZE;
-use ringlog_formats::log_state::{ProducerState, encode_partition_metadata};
+use ringlog_log_state::{ProducerState, encode_partition_metadata};
+use ringlog_protocol::batch::HEADER_SIZE;
 
 use super::*;
 
@@ -175,7 +175,7 @@ fn records_of_time_zero_do_not_hide_the_latest_time() {
 fn the_active_segments_index_is_rebuilt_across_gaps() {
     let sim = with_kafkas(|reactor| async move {
         let checkpoint = examine(&reactor, &kafkas()).await.unwrap();
-        let with_entries = ringlog_formats::log_state::RecoveryCheckpoint {
+        let with_entries = ringlog_log_state::RecoveryCheckpoint {
             offset_index_entry_count: 9,
             ..checkpoint
         };

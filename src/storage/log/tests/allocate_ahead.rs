@@ -1,6 +1,6 @@
 //! Blocks that are allocated ahead of large writes.
 
-use ringlog_base::metrics::Counter;
+use ringlog_protocol::metrics::Counter;
 
 use super::space::{MIB, SETTLE, leave_free, open_managed, recovered_end, segments_of};
 use super::*;

@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use ringlog_base::batch::{BatchIter, CrcCheck};
-use ringlog_runtime::io::WRITE_UNIT;
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_io::WRITE_UNIT;
+use ringlog_io::sim::DiskFault;
+use ringlog_protocol::batch::{BatchIter, CrcCheck};
 
 use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::cell::{Cell, RefCell};
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{LeasePool, ShardId};
-use ringlog_settings::config::SharedBudget;
+use ringlog_config::SharedBudget;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{LeasePool, ShardId};
 
 use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::cell::Cell;
 
-use ringlog_formats::log_state::RecoveryCheckpoint;
-use ringlog_runtime::io::sim::DiskFault;
-use ringlog_runtime::io::{IoClass, OpenOptions};
+use ringlog_io::sim::DiskFault;
+use ringlog_io::{IoClass, OpenOptions};
+use ringlog_log_state::RecoveryCheckpoint;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Segment writes with `RWF_DSYNC`.
 
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_io::sim::DiskFault;
 
 use super::space::{MIB, SETTLE, leave_free, open_managed, recovered_end, segments_of};
 use super::*;
@@ -79,7 +79,7 @@ fn without_dsync_a_write_waits_until_a_thin_volume_has_space() {
     let world = Rc::clone(&sim);
     run(&sim, async move |reactor| {
         let (directory, log) = open_managed(&reactor, segments_of(64 * MIB)).await;
-        let config = ringlog_settings::config::BrokerConfig::load(
+        let config = ringlog_config::BrokerConfig::load(
             None,
             &["shard.write.dsync.enable=false".to_owned()],
         );

@@ -1,7 +1,7 @@
 //! A directory that has failed, as several shards see it. Here they share one reactor.
 
-use ringlog_runtime::io::sim::DiskFault;
-use ringlog_runtime::io::{IoClass, OpenOptions};
+use ringlog_io::sim::DiskFault;
+use ringlog_io::{IoClass, OpenOptions};
 
 use super::*;
 

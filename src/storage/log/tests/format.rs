@@ -1,7 +1,7 @@
 //! Raising a directory's format version.
 
-use ringlog_base::types::DirectoryId;
-use ringlog_formats::log_state::{MetaProperties, format_version};
+use ringlog_log_state::{MetaProperties, format_version};
+use ringlog_protocol::types::DirectoryId;
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::batch::{CRC_START, HEADER_SIZE};
+use ringlog_protocol::batch::{CRC_START, HEADER_SIZE};
 
 use super::torn_sectors::{contents, stored};
 use super::*;

@@ -1,8 +1,8 @@
 //! Corrupt indexes of sealed segments never hide a record from a reader, or let retention delete
 //! it.
 
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::sim::Simulation;
+use ringlog_io::sim::Simulation;
+use ringlog_protocol::metrics::Counter;
 
 use super::*;
 use crate::log::VerifyPace;

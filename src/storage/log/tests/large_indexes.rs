@@ -1,7 +1,7 @@
 //! Indexes of several blocks, of which only the last stays in memory.
 
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::sim::Simulation;
+use ringlog_io::sim::Simulation;
+use ringlog_protocol::metrics::Counter;
 
 use super::*;
 use crate::log::index::entries::BLOCK_LENGTH;

@@ -35,11 +35,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE, Producer};
-use ringlog_base::types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
-use ringlog_formats::log_state::ProducerBatch;
-use ringlog_runtime::io::Reactor;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::Reactor;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_log_state::ProducerBatch;
+use ringlog_protocol::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE, Producer};
+use ringlog_protocol::types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 
 use super::checkpoint;
 use super::write::roll;

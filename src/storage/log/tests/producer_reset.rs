@@ -1,6 +1,6 @@
 //! A promoted mirror's log forgets the source's producers wherever its state comes from.
 
-use ringlog_formats::log_state::{ProducerReset, SequenceVerdict};
+use ringlog_log_state::{ProducerReset, SequenceVerdict};
 
 use super::*;
 
@@ -147,8 +147,7 @@ fn a_replica_that_starts_from_a_stored_snapshot_resets_only_at_the_boundary() {
             replicate(&log, REUSED, 2, 9).await;
             stop::end_rolls(&log.inner).await.unwrap();
             let snapshot = log.producer_snapshot(start).await.unwrap().unwrap();
-            let producers =
-                ringlog_formats::log_state::ProducerState::decode_snapshot(&snapshot).unwrap();
+            let producers = ringlog_log_state::ProducerState::decode_snapshot(&snapshot).unwrap();
             let new = open_log(&directory, "new", small_segments()).await;
             new.set_producer_reset(log.inner.replication.producer_reset.get());
             new.restart_with(start, producers).await.unwrap();

@@ -1,5 +1,5 @@
-use ringlog_base::batch::Codec;
-use ringlog_base::metrics::Counter;
+use ringlog_protocol::batch::Codec;
+use ringlog_protocol::metrics::Counter;
 
 use super::*;
 

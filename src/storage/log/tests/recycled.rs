@@ -1,7 +1,7 @@
 //! Recovery of the recycled files that a crash of release 0.5.0 or earlier leaves.
 
-use ringlog_base::batch::CRC_START;
-use ringlog_base::metrics::Counter;
+use ringlog_protocol::batch::CRC_START;
+use ringlog_protocol::metrics::Counter;
 
 use super::journal::fixture::{acknowledged, start};
 use super::torn_sectors::{contents, replicate, split_at, stored, torn};

@@ -1,7 +1,7 @@
 //! The files of deleted segments.
 
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_io::sim::DiskFault;
+use ringlog_protocol::metrics::Counter;
 
 use super::*;
 use crate::log::removal::Target;

@@ -1,7 +1,7 @@
 //! The direct reads of Fetch responses: reading ahead, and reading deleted segments.
 
-use ringlog_base::batch::{BatchIter, CrcCheck};
-use ringlog_base::metrics::Counter;
+use ringlog_protocol::batch::{BatchIter, CrcCheck};
+use ringlog_protocol::metrics::Counter;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Logs on a disk that is low on space or full.
 
-use ringlog_runtime::io::sim::DiskFault;
-use ringlog_runtime::io::{FileSystem, IoClass, OpenOptions};
+use ringlog_io::sim::DiskFault;
+use ringlog_io::{FileSystem, IoClass, OpenOptions};
 
 use super::*;
 use crate::log::space::space_budget::ShardSpace;

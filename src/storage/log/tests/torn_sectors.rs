@@ -1,7 +1,7 @@
 //! Whichever sectors of a write reach the disk, recovery accepts only what was appended.
 
-use ringlog_base::batch::{CRC_START, HEADER_SIZE};
-use ringlog_runtime::io::SECTOR_SIZE;
+use ringlog_io::SECTOR_SIZE;
+use ringlog_protocol::batch::{CRC_START, HEADER_SIZE};
 
 use super::*;
 

@@ -1,4 +1,4 @@
-use ringlog_formats::log_state::{EpochEntry, ProducerBatch, SequenceVerdict};
+use ringlog_log_state::{EpochEntry, ProducerBatch, SequenceVerdict};
 
 use super::*;
 

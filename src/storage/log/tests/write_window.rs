@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::sim::{DiskFault, DiskLimits};
+use ringlog_io::sim::{DiskFault, DiskLimits};
+use ringlog_protocol::metrics::Counter;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Indexes whose entries are in order, but disagree with the batches or end too early.
 
-use ringlog_base::metrics::Counter;
-use ringlog_settings::config::CompactionConfig;
+use ringlog_config::CompactionConfig;
+use ringlog_protocol::metrics::Counter;
 
 use super::compaction::fixture::{CLEANER, EAGER, clean_with, seal};
 use super::format::formatted;

@@ -97,7 +97,7 @@ fn reloaded_pages_do_not_count_as_verified() {
             };
             drop(log.read_through_cache(&from(0)).await);
             let file = log.inner.core.borrow().active().open_file().unwrap();
-            let class = ringlog_runtime::io::IoClass::Background;
+            let class = ringlog_io::IoClass::Background;
             file.write_zeros(8192, 12288, class).await.unwrap();
             for _ in 0..3 {
                 drop(log.read_through_cache(&from(2)).await);

@@ -11,7 +11,7 @@
 use std::io::ErrorKind;
 use std::rc::Rc;
 
-use ringlog_runtime::io::{File, is_out_of_space};
+use ringlog_io::{File, is_out_of_space};
 
 use crate::log::LogError;
 use crate::log::log::LogInner;

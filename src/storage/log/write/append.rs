@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, Timestamp};
+use ringlog_protocol::types::{Monotonic, Timestamp};
 
 use super::{roll, transactional, writer};
 use crate::log::log::LogInner;

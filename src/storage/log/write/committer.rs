@@ -5,8 +5,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::metrics::Distribution;
-use ringlog_runtime::io::File;
+use ringlog_io::File;
+use ringlog_protocol::metrics::Distribution;
 
 use super::writer;
 use crate::log::log::LogInner;

@@ -1,7 +1,7 @@
 //! The task that asks the scheduler of a log directory for orders, and carries them out.
 
 use futures_lite::future::or;
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 use super::{committer, placing, writer};
 use crate::log::LogDirectory;

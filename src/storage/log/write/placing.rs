@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use ringlog_base::metrics::Counter;
-use ringlog_formats::log_state::journal::Ring;
+use ringlog_log_state::journal::Ring;
+use ringlog_protocol::metrics::Counter;
 
 use super::writer;
 use crate::log::LogError;

@@ -4,9 +4,9 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog_base::metrics::{Counter, Work};
-use ringlog_base::types::Timestamp;
-use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
+use ringlog_io::{File, IoClass, WRITE_UNIT};
+use ringlog_protocol::metrics::{Counter, Work};
+use ringlog_protocol::types::Timestamp;
 
 use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log::index::entries::NO_TIMESTAMP;

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::batch::{BatchHeader, BatchView, Decompressor, HEAD_SIZE, HEADER_SIZE};
-use ringlog_formats::log_state::AbortedTransaction;
+use ringlog_log_state::AbortedTransaction;
+use ringlog_protocol::batch::{BatchHeader, BatchView, Decompressor, HEAD_SIZE, HEADER_SIZE};
 
 use crate::log::BatchToAppend;
 use crate::log::aborts::aborted;

@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use ringlog_runtime::io::File;
+use ringlog_io::File;
 
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_up};

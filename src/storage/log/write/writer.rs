@@ -8,9 +8,9 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Distribution, Work};
-use ringlog_base::types::{Monotonic, Offset};
-use ringlog_runtime::io::{File, IoClass, WRITE_UNIT, WriteBuffer};
+use ringlog_io::{File, IoClass, WRITE_UNIT, WriteBuffer};
+use ringlog_protocol::metrics::{Distribution, Work};
+use ringlog_protocol::types::{Monotonic, Offset};
 
 use super::allocate_ahead;
 use crate::log::coverage_point::WritePath;

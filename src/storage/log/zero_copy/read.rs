@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringlog_base::batch::HEADER_SIZE;
-use ringlog_base::types::Offset;
-use ringlog_runtime::io::{FileSlice, IoClass};
+use ringlog_io::{FileSlice, IoClass};
+use ringlog_protocol::batch::HEADER_SIZE;
+use ringlog_protocol::types::Offset;
 
 use super::files;
 use super::scan::{ScanStart, scan};

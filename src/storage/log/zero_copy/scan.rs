@@ -1,7 +1,7 @@
 //! Verifying the batches in a buffer. Runs off the reactor.
 
-use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
-use ringlog_base::types::Offset;
+use ringlog_protocol::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_protocol::types::Offset;
 
 use crate::log::read::continuity::Continuity;
 use crate::log::segment::runs::Run;

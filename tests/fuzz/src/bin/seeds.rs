@@ -4,9 +4,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ringlog_base::batch::Codec;
-use ringlog_base::protocol::Api;
-use ringlog_formats::log_state::RecoveryCheckpoint;
+use ringlog_log_state::RecoveryCheckpoint;
+use ringlog_protocol::Api;
+use ringlog_protocol::batch::Codec;
 use serde::Deserialize;
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../golden");
@@ -191,10 +191,13 @@ impl Seeds {
             let bytes = bytes.expect("a golden log");
             self.add("files", &[&[17], &bytes[..bytes.len().min(8 << 10)]]);
             let mut records = Vec::new();
-            let batches =
-                ringlog_base::batch::BatchIter::new(&bytes, ringlog_base::batch::CrcCheck::Skip);
+            let batches = ringlog_protocol::batch::BatchIter::new(
+                &bytes,
+                ringlog_protocol::batch::CrcCheck::Skip,
+            );
             for batch in batches {
-                for record in ringlog_base::batch::RecordIter::new(batch.header(), batch.payload())
+                for record in
+                    ringlog_protocol::batch::RecordIter::new(batch.header(), batch.payload())
                 {
                     let value = record
                         .ok()

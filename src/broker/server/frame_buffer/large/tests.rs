@@ -1,10 +1,10 @@
 use std::time::Duration;
 
-use ringlog_base::protocol::messages::ProduceRequest;
-use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ringlog_base::protocol::{Parsed, RequestHeader, StrBytes, encode_request, to_uuid};
-use ringlog_runtime::io::WRITE_UNIT;
-use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_io::WRITE_UNIT;
+use ringlog_io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_protocol::messages::ProduceRequest;
+use ringlog_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_protocol::{Parsed, RequestHeader, StrBytes, encode_request, to_uuid};
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use ringlog_base::types::{ShardId, TopicIdPartition};
+use ringlog_protocol::types::{ShardId, TopicIdPartition};
 
 use super::Reason;
 

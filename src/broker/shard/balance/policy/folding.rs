@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringlog_base::types::{ShardId, TopicId};
+use ringlog_protocol::types::{ShardId, TopicId};
 
 use super::{FOLDED_COUNT_GOAL, Load, Move, PERCENT, PartitionLoad, Sample};
 

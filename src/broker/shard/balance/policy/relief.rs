@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use ringlog_base::types::{ShardId, TopicIdPartition};
+use ringlog_protocol::types::{ShardId, TopicIdPartition};
 
 use super::backoff::{Backoffs, Decision};
 use super::{Load, Mode, Move, PERCENT, PartitionLoad, Plan, Reason, Sample};

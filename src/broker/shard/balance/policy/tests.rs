@@ -1,6 +1,6 @@
 //! The policy against a model of a node. The model's loads are thousandths of a core.
 
-use ringlog_base::types::TopicId;
+use ringlog_protocol::types::TopicId;
 
 use super::relief::WINDOW_SIZE;
 use super::*;

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::metrics::Gauge;
-use ringlog_base::types::{ClockReading, Monotonic, ShardId, Timestamp, date_time_text};
-use ringlog_control::quorum::VoterClocks;
-use ringlog_settings::config::Settings;
+use ringlog_config::Settings;
+use ringlog_controller::quorum::VoterClocks;
+use ringlog_protocol::metrics::Gauge;
+use ringlog_protocol::types::{ClockReading, Monotonic, ShardId, Timestamp, date_time_text};
 
 use super::rules::{ClockCheck, ClockSettings, SavedClock, Verdict};
 use crate::shard::kernel::core::{Core, Shard};

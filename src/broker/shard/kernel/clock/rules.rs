@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::{ClockReading, Timestamp};
-use ringlog_control::quorum::VoterClocks;
-use ringlog_settings::config::Settings;
+use ringlog_config::Settings;
+use ringlog_controller::quorum::VoterClocks;
+use ringlog_protocol::types::{ClockReading, Timestamp};
 
 /// Forward steps within this time add up to one jump.
 const STEP_WINDOW: Duration = Duration::from_hours(24);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::{ClockReading, Monotonic};
-use ringlog_control::quorum::VoterClocks;
+use ringlog_controller::quorum::VoterClocks;
+use ringlog_protocol::types::{ClockReading, Monotonic};
 
 use super::file::{decode, encode};
 use super::rules::{ClockCheck, ClockSettings, SavedClock, SavedPause, Verdict};

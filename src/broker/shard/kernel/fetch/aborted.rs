@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::AbortedTransaction;
+use ringlog_log_state::AbortedTransaction;
+use ringlog_protocol::types::Offset;
 use ringlog_storage::log::Log;
 
 use super::query::PartitionRead;

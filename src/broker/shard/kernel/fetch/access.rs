@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::types::{KafkaErrorCode, NodeId, Offset};
-use ringlog_machines::partition::{FollowerFetch, Isolation};
+use ringlog_protocol::types::{KafkaErrorCode, NodeId, Offset};
+use ringlog_state::partition::{FollowerFetch, Isolation};
 
 use super::query::{FetchReader, PartitionQuery, PartitionRead};
 use crate::shard::kernel::core::Core;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchIter, CrcCheck};
-use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_protocol::batch::{BatchIter, CrcCheck};
+use ringlog_protocol::types::{KafkaErrorCode, Offset};
 use ringlog_storage::log::{ReadOutcome, ReadRequest};
 
 use super::query::PartitionRead;

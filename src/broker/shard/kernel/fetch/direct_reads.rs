@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck};
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_protocol::batch::{BatchHeader, BatchIter, CrcCheck};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
 use ringlog_storage::log::{
     COLD_READ_SIZE_MIN, DirectMode, FILL_TIME_MAX, Log, LogError, ReadBatches, ReadPermit,
     ReadRequest, ReadSource, Rest,

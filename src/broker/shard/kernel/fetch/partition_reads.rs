@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
-use ringlog_base::metrics::{Counter, TrafficCounter};
-use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
-use ringlog_machines::partition::Isolation;
-use ringlog_runtime::io::{Notify, Task};
+use ringlog_io::{Notify, Task};
+use ringlog_protocol::metrics::{Counter, TrafficCounter};
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
+use ringlog_state::partition::Isolation;
 use ringlog_storage::log::{
     COLD_READ_SIZE, COLD_READ_SIZE_MIN, FileRecords, Log, ReadBatches, ReadOutcome, ReadRequest,
     ReadSource,

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
-use ringlog_formats::log_state::AbortedTransaction;
-use ringlog_machines::partition::Isolation;
+use ringlog_log_state::AbortedTransaction;
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use ringlog_state::partition::Isolation;
 use ringlog_storage::log::{FileRecords, ReadEstimate};
 
 use super::watch::Slot;

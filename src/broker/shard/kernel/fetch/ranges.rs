@@ -9,7 +9,7 @@ use std::future::Future;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use ringlog_base::types::KafkaErrorCode;
+use ringlog_protocol::types::KafkaErrorCode;
 use ringlog_storage::log::{DirectMode, ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 
 use super::partition_reads::count_bytes;

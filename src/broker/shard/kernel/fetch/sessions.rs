@@ -3,10 +3,10 @@
 
 use std::rc::Rc;
 
-use ringlog_base::protocol::messages::FetchRequest;
-use ringlog_base::protocol::messages::fetch_request::FetchTopic;
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::fetch_session::{
+use ringlog_protocol::messages::FetchRequest;
+use ringlog_protocol::messages::fetch_request::FetchTopic;
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::fetch_session::{
     FINAL_EPOCH, FetchContext, FetchSession, INITIAL_EPOCH, PartitionSummary,
 };
 
@@ -18,7 +18,7 @@ impl Shard {
     /// costs nothing.
     ///
     /// [`SessionCache::begin_request`]:
-    /// ringlog_machines::fetch_session::SessionCache::begin_request
+    /// ringlog_state::fetch_session::SessionCache::begin_request
     pub(crate) async fn begin_fetch_request(
         &self,
         is_follower: bool,

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{Offset, TopicIdPartition};
+use ringlog_protocol::types::{Offset, TopicIdPartition};
 use ringlog_storage::log::{COLD_READ_SIZE, ReadBatches, ReadSource};
 
 use super::query::DeferredRange;

@@ -4,10 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringlog_base::metrics::{Counter, Gauge, ShardMetrics};
-use ringlog_base::types::{Lease, Monotonic, ShardId};
-use ringlog_machines::fetch_session::SessionCache;
-use ringlog_runtime::io::{Notify, Reactor};
+use ringlog_io::{Notify, Reactor};
+use ringlog_protocol::metrics::{Counter, Gauge, ShardMetrics};
+use ringlog_protocol::types::{Lease, Monotonic, ShardId};
+use ringlog_state::fetch_session::SessionCache;
 
 use super::partition_reads;
 use super::query::{FetchQuery, PartitionRead};

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{
     KafkaErrorCode, LeaderEpoch, Monotonic, Offset, ShardId, TopicId, TopicIdPartition,
 };
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_state::metadata::MetadataImage;
 
 use super::delivery::{self, DELIVERED_SIZE_MAX, Delivery};
 use super::query::{FetchQuery, FetchReader, PartitionQuery, PartitionRead};

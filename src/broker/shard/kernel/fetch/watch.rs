@@ -9,8 +9,8 @@
 use std::cell::{Cell, RefCell};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use ringlog_base::types::{Offset, ShardId};
-use ringlog_runtime::io::Notify;
+use ringlog_io::Notify;
+use ringlog_protocol::types::{Offset, ShardId};
 use ringlog_storage::log::Log;
 
 use super::delivery::Delivery;

@@ -3,14 +3,14 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::types::{KafkaErrorCode, ShardId, TopicId};
-use ringlog_control::controller::{
+use ringlog_controller::{
     AlterConfigs, AlterResult, ClusterReply, ClusterRequest, ControllerRequest, ControllerResponse,
     CreatePartitions, CreatePartitionsResult, CreateTopicResult, CreateTopics, DeleteTopicResult,
     DeleteTopics,
 };
-use ringlog_machines::metadata::{MetadataDelta, MetadataImage};
-use ringlog_runtime::io::OneshotReceiver;
+use ringlog_io::OneshotReceiver;
+use ringlog_protocol::types::{KafkaErrorCode, ShardId, TopicId};
+use ringlog_state::metadata::{MetadataDelta, MetadataImage};
 
 use crate::shard::kernel::core::{Core, Shard};
 

@@ -21,9 +21,9 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ringlog_base::types::{PartitionIndex, ShardId, TopicId, TopicIdPartition};
-use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataImage};
-use ringlog_runtime::io::OpenOptions;
+use ringlog_io::OpenOptions;
+use ringlog_protocol::types::{PartitionIndex, ShardId, TopicId, TopicIdPartition};
+use ringlog_state::metadata::{CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataImage};
 use ringlog_storage::log::{LogDirectory, LogError};
 
 use super::list_file::{FILE_SIZE_MAX, ListFile};

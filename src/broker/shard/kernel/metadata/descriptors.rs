@@ -1,8 +1,8 @@
 //! Limits the file descriptors that partitions use. A log that cannot open its next segment fails
 //! its directory, and a broker that cannot accept connections cannot be asked to delete topics.
 
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_runtime::io::{Descriptors, Reactor};
+use ringlog_io::{Descriptors, Reactor};
+use ringlog_state::metadata::MetadataImage;
 
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;

@@ -9,13 +9,13 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::types::{DirectoryId, ShardId, TopicId, TopicIdPartition, TopicPartition};
-use ringlog_control::controller::LogsAhead;
-use ringlog_machines::metadata::{
+use ringlog_config::{AckClass, BrokerConfig, Overrides, TopicConfig};
+use ringlog_controller::LogsAhead;
+use ringlog_io::Task;
+use ringlog_protocol::types::{DirectoryId, ShardId, TopicId, TopicIdPartition, TopicPartition};
+use ringlog_state::metadata::{
     ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, TopicImage, is_internal_topic,
 };
-use ringlog_runtime::io::Task;
-use ringlog_settings::config::{AckClass, BrokerConfig, Overrides, TopicConfig};
 use ringlog_storage::log::{LogConfig, LogError};
 
 use super::log_work::{self, Removal, briefly};

@@ -20,8 +20,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog_base::types::TopicIdPartition;
-use ringlog_runtime::io::{Disk, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_io::{Disk, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_protocol::types::TopicIdPartition;
 use ringlog_storage::log::LogError;
 
 use super::replica_list::{self, Creation, ReplicaList, SEAL_SIZE};

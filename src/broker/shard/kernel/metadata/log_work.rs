@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::types::{TopicId, TopicIdPartition, TopicPartition};
-use ringlog_machines::metadata::TopicImage;
+use ringlog_protocol::types::{TopicId, TopicIdPartition, TopicPartition};
+use ringlog_state::metadata::TopicImage;
 
 use crate::shard::kernel::core::Core;
 

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::{BackgroundWork, Work};
-use ringlog_base::types::{DirectoryId, TopicIdPartition, TopicPartition};
-use ringlog_control::controller::ReplicaFault;
-use ringlog_formats::log_state::ProducerReset;
-use ringlog_machines::metadata::{MetadataImage, is_internal_topic};
-use ringlog_machines::partition::Event;
-use ringlog_runtime::io::{Notify, Permit, Semaphore, Task};
-use ringlog_settings::config::TopicConfig;
+use ringlog_config::TopicConfig;
+use ringlog_controller::ReplicaFault;
+use ringlog_io::{Notify, Permit, Semaphore, Task};
+use ringlog_log_state::ProducerReset;
+use ringlog_protocol::metrics::{BackgroundWork, Work};
+use ringlog_protocol::types::{DirectoryId, TopicIdPartition, TopicPartition};
+use ringlog_state::metadata::{MetadataImage, is_internal_topic};
+use ringlog_state::partition::Event;
 use ringlog_storage::log::{
     CHECKPOINT_FILE, CorruptionReport, CoveragePoint, Log, LogDirectory, LogError, OnProgress,
     OpenError, OpenLog, RecoveryReport,

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use ringlog_base::types::{PartitionIndex, TopicId, TopicIdPartition};
-use ringlog_formats::log_state::decode_partition_metadata;
-use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
-use ringlog_runtime::io::Disk;
+use ringlog_io::Disk;
+use ringlog_log_state::decode_partition_metadata;
+use ringlog_protocol::types::{PartitionIndex, TopicId, TopicIdPartition};
+use ringlog_state::metadata::CLUSTER_METADATA_TOPIC;
 use ringlog_storage::log::PARTITION_METADATA;
 
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;

@@ -7,9 +7,9 @@
 use std::cell::RefCell;
 use std::ops::Range;
 
-use ringlog_base::types::{KafkaErrorCode, ProducerId};
-use ringlog_control::controller::{ControllerRequest, ControllerResponse};
-use ringlog_runtime::io::{OneshotSender, oneshot};
+use ringlog_controller::{ControllerRequest, ControllerResponse};
+use ringlog_io::{OneshotSender, oneshot};
+use ringlog_protocol::types::{KafkaErrorCode, ProducerId};
 
 use crate::shard::kernel::core::Shard;
 

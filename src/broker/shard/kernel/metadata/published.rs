@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig};
+use ringlog_config::{BrokerConfig, DynamicBrokerConfig};
+use ringlog_state::metadata::MetadataImage;
 
 use super::created_replicas::CreatedReplicas;
 use super::log_work::LogWork;

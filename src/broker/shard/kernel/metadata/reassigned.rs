@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::types::{DirectoryId, TopicIdPartition, TopicPartition};
-use ringlog_machines::metadata::{MetadataDelta, MetadataImage};
-use ringlog_runtime::io::Task;
+use ringlog_io::Task;
+use ringlog_protocol::types::{DirectoryId, TopicIdPartition, TopicPartition};
+use ringlog_state::metadata::{MetadataDelta, MetadataImage};
 
 use super::image::Disposal;
 use super::log_work::Removal;

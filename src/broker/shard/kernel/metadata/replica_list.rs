@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ringlog_base::types::{TopicId, TopicIdPartition};
+use ringlog_protocol::types::{TopicId, TopicIdPartition};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Creation {

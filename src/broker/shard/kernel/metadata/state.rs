@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ringlog_base::types::{DirectoryId, LeaderEpoch, NodeId, TopicId, TopicIdPartition};
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_runtime::io::Semaphore;
-use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
+use ringlog_config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
+use ringlog_io::Semaphore;
+use ringlog_protocol::types::{DirectoryId, LeaderEpoch, NodeId, TopicId, TopicIdPartition};
+use ringlog_state::metadata::MetadataImage;
 
 use super::opening::Opening;
 use super::producer_ids::ProducerIds;

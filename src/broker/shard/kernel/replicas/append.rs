@@ -4,11 +4,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchHeader, HEAD_SIZE, ValidatedBatch};
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
-use ringlog_formats::log_state::TransactionStatus;
-use ringlog_machines::partition::Acks;
+use ringlog_log_state::TransactionStatus;
+use ringlog_protocol::batch::{BatchHeader, HEAD_SIZE, ValidatedBatch};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
+use ringlog_state::partition::Acks;
 use ringlog_storage::log::{AppendPlan, BatchToAppend, Log};
 
 use super::replica::{ProduceResult, Replica};

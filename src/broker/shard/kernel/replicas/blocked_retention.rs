@@ -6,8 +6,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use ringlog_base::metrics::Gauge;
-use ringlog_base::types::{Monotonic, Offset, date_time_text};
+use ringlog_protocol::metrics::Gauge;
+use ringlog_protocol::types::{Monotonic, Offset, date_time_text};
 use ringlog_storage::log::FutureSegment;
 
 use super::replica::Replica;

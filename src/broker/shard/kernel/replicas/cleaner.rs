@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Counter, Gauge, Work};
-use ringlog_base::types::{Monotonic, TopicId, TopicIdPartition};
-use ringlog_machines::partition::Isolation;
-use ringlog_runtime::io::Notify;
-use ringlog_settings::config::{CleanerConfig, CompactionConfig, Settings};
+use ringlog_config::{CleanerConfig, CompactionConfig, Settings};
+use ringlog_io::Notify;
+use ringlog_protocol::metrics::{Counter, Gauge, Work};
+use ringlog_protocol::types::{Monotonic, TopicId, TopicIdPartition};
+use ringlog_state::partition::Isolation;
 use ringlog_storage::log::{CleanReport, CleanRequest, CleanerResources, LogDirectory, LogError};
 
 use super::replica::Replica;

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_protocol::types::{KafkaErrorCode, Offset};
 
 use super::replica::Replica;
 use crate::shard::kernel::broken_guarantee::BrokenGuarantee;

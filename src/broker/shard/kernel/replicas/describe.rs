@@ -5,9 +5,9 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::protocol::RemoteLog;
-use ringlog_base::types::{KafkaErrorCode, Offset, TopicIdPartition, TopicPartition};
-use ringlog_formats::log_state::ProducerEntry;
+use ringlog_log_state::ProducerEntry;
+use ringlog_protocol::RemoteLog;
+use ringlog_protocol::types::{KafkaErrorCode, Offset, TopicIdPartition, TopicPartition};
 
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};

@@ -14,8 +14,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::batch::{BatchHeader, Producer};
-use ringlog_base::types::{KafkaErrorCode, Monotonic, PartitionIndex, TopicId, TopicIdPartition};
+use ringlog_protocol::batch::{BatchHeader, Producer};
+use ringlog_protocol::types::{
+    KafkaErrorCode, Monotonic, PartitionIndex, TopicId, TopicIdPartition,
+};
 
 use super::rejected_producers::comes_after;
 use crate::shard::kernel::core::{Core, Shard};

@@ -4,10 +4,10 @@
 use std::rc::Rc;
 
 use futures_lite::future;
-use ringlog_base::protocol::StrBytes;
-use ringlog_base::types::{KafkaErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
-use ringlog_formats::log_state::TransactionStatus;
-use ringlog_machines::partition::{Admission, TransactionGate, Verdict};
+use ringlog_log_state::TransactionStatus;
+use ringlog_protocol::StrBytes;
+use ringlog_protocol::types::{KafkaErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
+use ringlog_state::partition::{Admission, TransactionGate, Verdict};
 
 use super::replica::Replica;
 use crate::shard::kernel::core::{Core, Shard};

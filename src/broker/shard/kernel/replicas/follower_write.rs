@@ -1,8 +1,8 @@
 //! Measures how long a follower takes to store fetched records, for the profile.
 
-use ringlog_base::metrics::Stage;
-use ringlog_base::types::{LeaderEpoch, Monotonic, Offset};
-use ringlog_settings::config::AckClass;
+use ringlog_config::AckClass;
+use ringlog_protocol::metrics::Stage;
+use ringlog_protocol::types::{LeaderEpoch, Monotonic, Offset};
 
 use super::replica::Replica;
 use crate::shard::kernel::core::Core;

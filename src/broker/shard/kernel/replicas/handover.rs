@@ -13,14 +13,14 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
-use ringlog_base::protocol::to_uuid;
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
-use ringlog_clients::client::Connection;
-use ringlog_machines::partition::Uncommitted;
-use ringlog_runtime::io::Reactor;
+use ringlog_client::client::Connection;
+use ringlog_io::Reactor;
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use ringlog_protocol::messages::{FetchRequest, FetchResponse};
+use ringlog_protocol::to_uuid;
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use ringlog_state::partition::Uncommitted;
 
 use super::append::Completion;
 use super::replica::{ProduceResult, Replica};

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::rc::Rc;
 
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset};
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, Offset};
 
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};

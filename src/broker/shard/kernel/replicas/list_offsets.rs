@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::rc::Rc;
 
-use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp};
-use ringlog_machines::partition::{OffsetPlan, OffsetSpec};
+use ringlog_protocol::types::{KafkaErrorCode, Offset, Timestamp};
+use ringlog_state::partition::{OffsetPlan, OffsetSpec};
 use ringlog_storage::log::{Log, TimestampOffset};
 
 use crate::shard::kernel::broken_guarantee::BrokenGuarantee;

@@ -5,10 +5,10 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::batch::TransactionMarker;
-use ringlog_base::types::{KafkaErrorCode, Monotonic, ProducerId, TopicIdPartition};
-use ringlog_formats::log_state::TransactionStatus;
-use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
+use ringlog_log_state::TransactionStatus;
+use ringlog_protocol::batch::TransactionMarker;
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic, ProducerId, TopicIdPartition};
+use ringlog_state::metadata::GROUP_METADATA_TOPIC;
 
 use super::append::{Append, Completion, Origin};
 use super::replica::{ProduceResult, Replica};

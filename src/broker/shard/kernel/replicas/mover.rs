@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::types::{DirectoryId, TopicIdPartition};
-use ringlog_control::controller::{ClusterReply, ClusterRequest, ControllerRequest};
+use ringlog_controller::{ClusterReply, ClusterRequest, ControllerRequest};
+use ringlog_protocol::types::{DirectoryId, TopicIdPartition};
 use ringlog_storage::log::{
     COLD_READ_SIZE, Chunk, FutureLog, Log, LogDirectory, LogError, ReplicateError,
 };

@@ -6,10 +6,10 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::Work;
-use ringlog_base::types::{DirectoryId, KafkaErrorCode, TopicIdPartition};
-use ringlog_control::controller::DirectoryMove;
-use ringlog_runtime::io::{Notify, Semaphore};
+use ringlog_controller::DirectoryMove;
+use ringlog_io::{Notify, Semaphore};
+use ringlog_protocol::metrics::Work;
+use ringlog_protocol::types::{DirectoryId, KafkaErrorCode, TopicIdPartition};
 use ringlog_storage::log::{FutureLog, Log, LogDirectory};
 
 use super::describe::LogSize;

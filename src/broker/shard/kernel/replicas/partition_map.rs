@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::types::{TopicId, TopicIdPartition};
+use ringlog_protocol::types::{TopicId, TopicIdPartition};
 
 /// Each topic has a vector that is indexed by partition and ends with a value.
 pub(super) struct PartitionMap<T>(BTreeMap<TopicId, Vec<Option<T>>>);

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::{Stage, StageClock};
-use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, ShardId};
-use ringlog_machines::partition::{Acks, Event};
+use ringlog_protocol::metrics::{Stage, StageClock};
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic, NodeId, ShardId};
+use ringlog_state::partition::{Acks, Event};
 use ringlog_storage::log::COPIED_BODY_SIZE_MAX;
 
 use super::append::{Append, BatchRef, Completion, Origin};

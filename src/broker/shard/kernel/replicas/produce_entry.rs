@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchHeader, ValidatedBatch};
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_protocol::batch::{BatchHeader, ValidatedBatch};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
 
 use super::append::BatchRef;
 use super::replica::ProduceResult;

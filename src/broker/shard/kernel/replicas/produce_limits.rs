@@ -1,8 +1,8 @@
 //! The rules that a topic's settings impose on produced batches.
 
-use ringlog_base::batch::{Codec, Compression, DECOMPRESSED_SIZE_MAX, ProduceLimits};
-use ringlog_base::types::Timestamp;
-use ringlog_settings::config::{StoredCompression, TopicConfig};
+use ringlog_config::{StoredCompression, TopicConfig};
+use ringlog_protocol::batch::{Codec, Compression, DECOMPRESSED_SIZE_MAX, ProduceLimits};
+use ringlog_protocol::types::Timestamp;
 
 use crate::shard::kernel::metadata::state::TopicView;
 
@@ -15,11 +15,11 @@ impl TopicView {
             decompressed_size_max: DECOMPRESSED_SIZE_MAX,
             compression: compression(config),
             timestamp_type: match config.message_timestamp_type {
-                ringlog_settings::config::TimestampType::CreateTime => {
-                    ringlog_base::batch::TimestampType::CreateTime
+                ringlog_config::TimestampType::CreateTime => {
+                    ringlog_protocol::batch::TimestampType::CreateTime
                 }
-                ringlog_settings::config::TimestampType::LogAppendTime => {
-                    ringlog_base::batch::TimestampType::LogAppendTime
+                ringlog_config::TimestampType::LogAppendTime => {
+                    ringlog_protocol::batch::TimestampType::LogAppendTime
                 }
             },
             timestamp_before_max_ms: config.message_timestamp_before_max_ms,

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ringlog_base::metrics::{Counter, Gauge};
-use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_protocol::metrics::{Counter, Gauge};
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::gauges::gauge;

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::Counter;
+use ringlog_protocol::metrics::Counter;
 
 use super::replica::Replica;
 use crate::shard::kernel::core::Core;

@@ -8,8 +8,8 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use ringlog_base::batch::Producer;
-use ringlog_formats::log_state::ProducerState;
+use ringlog_log_state::ProducerState;
+use ringlog_protocol::batch::Producer;
 
 /// The limit per partition. Beyond it the oldest producer is forgotten, because most of its batches
 /// have arrived by then.

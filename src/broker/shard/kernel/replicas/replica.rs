@@ -6,17 +6,19 @@ use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use ringlog_base::batch::{BatchHeader, Producer, TimestampType};
-use ringlog_base::metrics::{Counter, TrafficCounter};
-use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition, prefetch};
-use ringlog_formats::log_state::{LogState, ProducerBatch};
-use ringlog_machines::metadata::PartitionImage;
-pub(crate) use ringlog_machines::partition::ProduceResult;
-use ringlog_machines::partition::{
+use ringlog_config::{AckClass, TopicConfig};
+use ringlog_io::Notify;
+use ringlog_log_state::{LogState, ProducerBatch};
+use ringlog_protocol::batch::{BatchHeader, Producer, TimestampType};
+use ringlog_protocol::metrics::{Counter, TrafficCounter};
+use ringlog_protocol::types::{
+    KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition, prefetch,
+};
+use ringlog_state::metadata::PartitionImage;
+pub(crate) use ringlog_state::partition::ProduceResult;
+use ringlog_state::partition::{
     Acks, BatchSummary, Event, Isolation, Leader, LeaderEffect, LeaderPolicy, Progress, Ticket,
 };
-use ringlog_runtime::io::Notify;
-use ringlog_settings::config::{AckClass, TopicConfig};
 use ringlog_storage::log::{Log, LogError, LogProgress};
 
 use super::append::{Append, BatchRef, Completion, Origin};

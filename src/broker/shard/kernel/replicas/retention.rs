@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_runtime::io::{Reactor, Semaphore};
+use ringlog_io::{Reactor, Semaphore};
 use ringlog_storage::log::LogError;
 
 use super::blocked_retention;

@@ -7,13 +7,13 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringlog_base::metrics::Counter;
-use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId, Offset, TopicIdPartition};
-use ringlog_machines::metadata::{MetadataImage, PartitionImage};
-use ringlog_machines::partition::{
+use ringlog_config::{AckClass, Throttled, TopicConfig};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::types::{LeaderEpoch, Monotonic, NodeId, Offset, TopicIdPartition};
+use ringlog_state::metadata::{MetadataImage, PartitionImage};
+use ringlog_state::partition::{
     Assignment, Delay, Event, Follower, FollowerFetch, Leader, LeaderPolicy,
 };
-use ringlog_settings::config::{AckClass, Throttled, TopicConfig};
 use ringlog_storage::log::Log;
 
 use super::replica::{Replica, ends};

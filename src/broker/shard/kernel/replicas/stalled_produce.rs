@@ -9,7 +9,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, Offset, TopicIdPartition};
+use ringlog_protocol::types::{Monotonic, Offset, TopicIdPartition};
 
 use super::replica::Replica;
 use crate::shard::kernel::calls::ReplyTo;

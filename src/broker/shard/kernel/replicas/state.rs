@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use ringlog_base::metrics::{Baseline, Traffic};
-use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
-use ringlog_machines::partition::LeaderEffect;
-use ringlog_runtime::io::Notify;
+use ringlog_io::Notify;
+use ringlog_protocol::metrics::{Baseline, Traffic};
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
+use ringlog_state::partition::LeaderEffect;
 
 use super::blocked_retention::BlockWarnings;
 use super::early_rejections::EarlyRejections;

@@ -1,6 +1,6 @@
 //! A table whose indexes are the tickets of the batches in a leader's queue.
 
-use ringlog_machines::partition::Ticket;
+use ringlog_state::partition::Ticket;
 
 /// Reuses the ticket of a removed value, so its size is the largest number of batches that have
 /// waited at one time. The request memory bounds that number.
@@ -64,7 +64,7 @@ impl<T> Tickets<T> {
 
     /// Prefetches the slot of the next [`Tickets::insert`].
     pub(super) fn prefetch(&self) {
-        ringlog_base::types::prefetch(self.slots.as_ptr().wrapping_add(self.first_free));
+        ringlog_protocol::types::prefetch(self.slots.as_ptr().wrapping_add(self.first_free));
     }
 }
 

@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringlog_base::types::{KafkaErrorCode, ProducerEpoch, ProducerId};
-use ringlog_formats::log_state::TransactionStatus;
+use ringlog_log_state::TransactionStatus;
+use ringlog_protocol::types::{KafkaErrorCode, ProducerEpoch, ProducerId};
 
 use super::append::{Completion, Origin};
 use super::enlistment::{Transaction, TransactionalWrite};

@@ -15,9 +15,9 @@ use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use ringlog_base::metrics::{Gauge, Work};
-use ringlog_base::types::{Monotonic, ShardId, TopicIdPartition};
-use ringlog_formats::log_state::UnverifiedRange;
+use ringlog_log_state::UnverifiedRange;
+use ringlog_protocol::metrics::{Gauge, Work};
+use ringlog_protocol::types::{Monotonic, ShardId, TopicIdPartition};
 use ringlog_storage::log::{Log, LogError, VerifyCursor, VerifyPace, VerifyStop};
 
 use self::pass::{Outcome, Uptime};

@@ -11,9 +11,9 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::types::{NodeId, ShardId};
-use ringlog_clients::client::Connection;
-use ringlog_runtime::io::Notify;
+use ringlog_client::client::Connection;
+use ringlog_io::Notify;
+use ringlog_protocol::types::{NodeId, ShardId};
 
 use super::fetcher::{self, backoff};
 use super::push::sender;

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use ringlog_base::types::{DirectoryId, NodeId, Release, TopicIdPartition};
-use ringlog_control::controller::BrokerLag;
-use ringlog_machines::metadata::Degradation;
-use ringlog_machines::partition::Delay;
-use ringlog_settings::config::DegradationSettings;
+use ringlog_config::DegradationSettings;
+use ringlog_controller::BrokerLag;
+use ringlog_protocol::types::{DirectoryId, NodeId, Release, TopicIdPartition};
+use ringlog_state::metadata::Degradation;
+use ringlog_state::partition::Delay;
 
 use super::brokers::SilentBroker;
 use super::lag::replica_lags;

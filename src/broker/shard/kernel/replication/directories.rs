@@ -6,8 +6,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{DirectoryId, TopicIdPartition};
-use ringlog_control::controller::ClusterRequest;
+use ringlog_controller::ClusterRequest;
+use ringlog_protocol::types::{DirectoryId, TopicIdPartition};
 
 use crate::shard::kernel::core::Core;
 

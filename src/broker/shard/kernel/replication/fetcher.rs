@@ -19,14 +19,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::protocol::messages::fetch_request::ReplicaState;
-use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
-use ringlog_base::protocol::{Api, from_uuid};
-use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
-use ringlog_clients::client::replica_session::Session;
-use ringlog_clients::client::{ClientError, Connection};
-use ringlog_machines::partition::JOIN_TIME_MAX;
-use ringlog_runtime::io::Notify;
+use ringlog_client::client::{ClientError, Connection};
+use ringlog_client::replica_session::Session;
+use ringlog_io::Notify;
+use ringlog_protocol::messages::fetch_request::ReplicaState;
+use ringlog_protocol::messages::{FetchRequest, FetchResponse};
+use ringlog_protocol::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
+use ringlog_protocol::{Api, from_uuid};
+use ringlog_state::partition::JOIN_TIME_MAX;
 
 use self::selection::{Limit, Selection, limit_of, select};
 use self::window::ResponseWindow;

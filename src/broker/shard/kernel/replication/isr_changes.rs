@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::TopicIdPartition;
-use ringlog_control::controller::{ClusterRequest, IsrChange};
-use ringlog_runtime::io::Notify;
+use ringlog_controller::{ClusterRequest, IsrChange};
+use ringlog_io::Notify;
+use ringlog_protocol::types::TopicIdPartition;
 
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;

@@ -1,10 +1,10 @@
 //! Converts a leader's view of the followers outside its ISR into bytes, which add up over
 //! partitions.
 
-use ringlog_base::types::NodeId;
-use ringlog_control::controller::BrokerLag;
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_machines::partition::{CopiedRange, FollowerLag};
+use ringlog_controller::BrokerLag;
+use ringlog_protocol::types::NodeId;
+use ringlog_state::metadata::MetadataImage;
+use ringlog_state::partition::{CopiedRange, FollowerLag};
 
 use crate::shard::kernel::replicas::replica::Replica;
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 /// Copies take the speed of their transfers divided by this.
 const SPEED_DIVISOR: f64 = 3.0;

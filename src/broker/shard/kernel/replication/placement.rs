@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::types::TopicIdPartition;
-use ringlog_settings::config::TopicConfig;
+use ringlog_config::TopicConfig;
+use ringlog_protocol::types::TopicIdPartition;
 
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;

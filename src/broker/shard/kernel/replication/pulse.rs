@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::{Notified, Notify};
+use ringlog_io::{Notified, Notify};
+use ringlog_protocol::types::Monotonic;
 
 use crate::shard::kernel::core::Core;
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::types::Monotonic;
 
 const MEASURED_TIME: Duration = Duration::from_secs(2);
 

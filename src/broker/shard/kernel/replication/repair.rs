@@ -11,10 +11,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::types::{TopicIdPartition, TopicPartition};
-use ringlog_control::controller::{ClusterReply, ClusterRequest, ReplicaFault};
-use ringlog_machines::metadata::MetadataImage;
-use ringlog_runtime::io::{Notify, Semaphore};
+use ringlog_controller::{ClusterReply, ClusterRequest, ReplicaFault};
+use ringlog_io::{Notify, Semaphore};
+use ringlog_protocol::types::{TopicIdPartition, TopicPartition};
+use ringlog_state::metadata::MetadataImage;
 use ringlog_storage::log::{LogDirectory, RecoveryReport};
 
 use crate::shard::kernel::core::Core;

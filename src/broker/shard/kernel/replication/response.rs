@@ -5,14 +5,14 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 
 use bytes::Bytes;
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::messages::fetch_response::PartitionData;
-use ringlog_base::protocol::replication_stream::PushedOffsets;
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset};
-use ringlog_clients::client::replica_session::Position;
-use ringlog_formats::log_state::ProducerState;
-use ringlog_machines::partition::{LogPosition, may_have_expired, truncation_point};
+use ringlog_client::replica_session::Position;
+use ringlog_log_state::ProducerState;
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::messages::fetch_response::PartitionData;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::replication_stream::PushedOffsets;
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, Offset};
+use ringlog_state::partition::{LogPosition, may_have_expired, truncation_point};
 use ringlog_storage::log::{LogError, ReplicateError};
 
 use super::fetcher::Followed;

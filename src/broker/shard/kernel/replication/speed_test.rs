@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::protocol::messages::FetchRequest;
-use ringlog_base::protocol::messages::fetch_request::ReplicaState;
-use ringlog_base::protocol::speed_test::{SpeedTest, TAG, TEST_SIZE};
-use ringlog_base::types::{DirectoryId, NodeId, ShardId};
-use ringlog_clients::client::Connection;
-use ringlog_runtime::io::Reactor;
+use ringlog_client::client::Connection;
+use ringlog_io::Reactor;
+use ringlog_protocol::messages::FetchRequest;
+use ringlog_protocol::messages::fetch_request::ReplicaState;
+use ringlog_protocol::speed_test::{SpeedTest, TAG, TEST_SIZE};
+use ringlog_protocol::types::{DirectoryId, NodeId, ShardId};
 use ringlog_storage::log::DiskProbe;
 
 use crate::shard::kernel::broker_connection::BrokerCallError;

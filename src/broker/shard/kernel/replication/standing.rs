@@ -6,9 +6,9 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::protocol::messages::ApiVersionsRequest;
-use ringlog_base::types::{Monotonic, NodeId};
-use ringlog_clients::client::{ClientError, Connection};
+use ringlog_client::client::{ClientError, Connection};
+use ringlog_protocol::messages::ApiVersionsRequest;
+use ringlog_protocol::types::{Monotonic, NodeId};
 
 use super::pulse::{self, PULSE_INTERVAL_MAX, Schedule};
 use crate::shard::kernel::broker_connection::BrokerCallError;

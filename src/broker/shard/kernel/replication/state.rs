@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{Gauge, ShardMetrics};
-use ringlog_base::types::{NodeId, ShardId};
-use ringlog_runtime::io::Notify;
-use ringlog_settings::config::{BrokerConfig, ClusterConfig, ReplicationRates};
+use ringlog_config::{BrokerConfig, ClusterConfig, ReplicationRates};
+use ringlog_io::Notify;
+use ringlog_protocol::metrics::{Gauge, ShardMetrics};
+use ringlog_protocol::types::{NodeId, ShardId};
 
 use super::brokers::{self, Brokers, PeerAddresses};
 use super::condition::NodeCondition;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringlog_base::types::{NodeId, Offset, TopicIdPartition};
-use ringlog_control::controller::{LogEndReport, LogEvidence};
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_controller::{LogEndReport, LogEvidence};
+use ringlog_protocol::types::{NodeId, Offset, TopicIdPartition};
+use ringlog_state::metadata::MetadataImage;
 
 use crate::shard::kernel::core::{Core, Shard};
 

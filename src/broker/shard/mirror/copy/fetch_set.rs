@@ -6,9 +6,9 @@ use std::mem::take;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::protocol::messages::FetchRequest;
-use ringlog_base::types::{LeaderEpoch, Monotonic, TopicIdPartition};
-use ringlog_clients::client::replica_session::{Position, Session};
+use ringlog_client::replica_session::{Position, Session};
+use ringlog_protocol::messages::FetchRequest;
+use ringlog_protocol::types::{LeaderEpoch, Monotonic, TopicIdPartition};
 
 use super::link::RESPONSE_SIZE_MIN;
 use super::partition::PartitionCopy;

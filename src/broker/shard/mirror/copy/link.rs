@@ -5,19 +5,15 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::protocol::messages::fetch_response::PartitionData;
-use ringlog_base::protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsTopic,
-};
-use ringlog_base::protocol::messages::{
-    FetchRequest, FetchResponse, ListOffsetsRequest, TopicName,
-};
-use ringlog_base::protocol::{Api, StrBytes, from_uuid, to_uuid};
-use ringlog_base::types::{
+use ringlog_client::client::{BrokerAddress, Client, Connection};
+use ringlog_client::replica_session::{Position, Session};
+use ringlog_protocol::messages::fetch_response::PartitionData;
+use ringlog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ringlog_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, TopicName};
+use ringlog_protocol::types::{
     KafkaErrorCode, LeaderEpoch, RecentBytes, Timestamp, TopicId, TopicIdPartition,
 };
-use ringlog_clients::client::replica_session::{Position, Session};
-use ringlog_clients::client::{BrokerAddress, Client, Connection};
+use ringlog_protocol::{Api, StrBytes, from_uuid, to_uuid};
 use uuid::Uuid;
 
 use super::fetch_set::{FetchSet, Members};

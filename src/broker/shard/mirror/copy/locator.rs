@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, MirrorStop, TopicId};
-use ringlog_clients::client::{BrokerAddress, Client, ClusterView};
-use ringlog_control::controller::MirrorStep;
-use ringlog_machines::metadata::MirrorImage;
+use ringlog_client::client::{BrokerAddress, Client, ClusterView};
+use ringlog_controller::MirrorStep;
+use ringlog_protocol::types::{KafkaErrorCode, LeaderEpoch, MirrorStop, TopicId};
+use ringlog_state::metadata::MirrorImage;
 
 use super::link::Link;
 use super::partition::{PartitionCopy, Setback};

@@ -8,16 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::batch::{BatchHeader, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
-use ringlog_base::protocol::messages::fetch_response::PartitionData;
-use ringlog_base::types::{
+use ringlog_client::client::{Backoff, ClientError};
+use ringlog_io::Task;
+use ringlog_protocol::batch::{BatchHeader, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
+use ringlog_protocol::messages::fetch_response::PartitionData;
+use ringlog_protocol::types::{
     CopyState, CopyStatus, KafkaErrorCode, LeaderEpoch, MirrorPhase, MirrorStop, Monotonic, Offset,
     Timestamp, TopicId, TopicIdPartition, TopicPartition,
 };
-use ringlog_clients::client::{Backoff, ClientError};
-use ringlog_machines::metadata::{MetadataImage, MirrorImage, MirroredTopic};
-use ringlog_machines::partition::{CopyFault, CopyStep, GapPolicy, MirrorCursor, SourceFetch};
-use ringlog_runtime::io::Task;
+use ringlog_state::metadata::{MetadataImage, MirrorImage, MirroredTopic};
+use ringlog_state::partition::{CopyFault, CopyStep, GapPolicy, MirrorCursor, SourceFetch};
 use ringlog_storage::log::ReplicateError;
 
 use super::registry::Copies;

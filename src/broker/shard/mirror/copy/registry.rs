@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::types::{CopyStatus, MirrorPhase, TopicIdPartition};
-use ringlog_machines::metadata::{MetadataImage, MirrorImage};
-use ringlog_runtime::io::Notify;
+use ringlog_io::Notify;
+use ringlog_protocol::types::{CopyStatus, MirrorPhase, TopicIdPartition};
+use ringlog_state::metadata::{MetadataImage, MirrorImage};
 
 use super::locator::Source;
 use super::partition::PartitionCopy;

@@ -9,8 +9,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::types::{MirrorPhase, Offset, Timestamp};
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_protocol::types::{MirrorPhase, Offset, Timestamp};
+use ringlog_state::metadata::MetadataImage;
 
 use super::partition::{PartitionCopy, Setback};
 use super::upkeep::STORE_WAIT_MAX;

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::batch::BatchHeader;
-use ringlog_base::types::{MirrorPhase, Offset, Release};
-use ringlog_machines::partition::MirrorCursor;
+use ringlog_protocol::batch::BatchHeader;
+use ringlog_protocol::types::{MirrorPhase, Offset, Release};
+use ringlog_state::partition::MirrorCursor;
 use ringlog_storage::log::{LogError, ReadRequest};
 
 use super::partition::{PartitionCopy, Setback};

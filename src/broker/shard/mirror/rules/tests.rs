@@ -1,6 +1,6 @@
-use ringlog_base::batch::{BatchIter, CrcCheck};
-use ringlog_base::types::{CopyState, TopicId};
-use ringlog_formats::log_state::ProducerBatch;
+use ringlog_log_state::ProducerBatch;
+use ringlog_protocol::batch::{BatchIter, CrcCheck};
+use ringlog_protocol::types::{CopyState, TopicId};
 
 use super::*;
 

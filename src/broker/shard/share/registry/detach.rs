@@ -3,9 +3,9 @@
 use std::mem::take;
 use std::rc::Rc;
 
-use ringlog_base::types::{LeaderEpoch, TopicIdPartition};
-use ringlog_machines::coordinator::share::SharePartitionKey;
-use ringlog_machines::share_partition::SharePartition;
+use ringlog_protocol::types::{LeaderEpoch, TopicIdPartition};
+use ringlog_state::coordinator::share::SharePartitionKey;
+use ringlog_state::share_partition::SharePartition;
 
 use super::{Groups, Hosted, HostedState, Shares, insert, unload};
 use crate::shard::kernel::core::Core;

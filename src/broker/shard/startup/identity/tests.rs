@@ -1,4 +1,4 @@
-use ringlog_machines::metadata::{MetadataDelta, MetadataRecord, PartitionRecord, TopicRecord};
+use ringlog_state::metadata::{MetadataDelta, MetadataRecord, PartitionRecord, TopicRecord};
 
 use super::*;
 

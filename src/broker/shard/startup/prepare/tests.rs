@@ -1,6 +1,6 @@
 //! Tests of startup on a simulated disk.
 
-use ringlog_runtime::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
+use ringlog_io::sim::{DiskFault, MachineId, SimOptions, Simulation};
 
 use super::*;
 

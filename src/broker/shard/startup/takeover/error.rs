@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ringlog_machines::metadata::kraft::NotTranslatable;
+use ringlog_state::metadata::kraft::NotTranslatable;
 use ringlog_storage::log::{AdoptionError, LogError};
 
 use crate::shard::kernel::error::ShardError;

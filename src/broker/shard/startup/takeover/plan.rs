@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use ringlog_base::types::{Offset, Release, TopicPartition};
-use ringlog_control::controller::bootstrap_records;
-use ringlog_formats::log_state::{MetaProperties, RecoveryCheckpoint, decode_offsets};
-use ringlog_machines::metadata::kraft::{KraftError, KraftImage, translate};
-use ringlog_machines::metadata::{ConfigResource, MetadataImage, MetadataRecord};
-use ringlog_runtime::io::{DirEntry, Disk, IoClass, OpenOptions, Reactor};
-use ringlog_settings::config::{BrokerConfig, TopicConfig, is_tiered};
+use ringlog_config::{BrokerConfig, TopicConfig, is_tiered};
+use ringlog_controller::bootstrap_records;
+use ringlog_io::{DirEntry, Disk, IoClass, OpenOptions, Reactor};
+use ringlog_log_state::{MetaProperties, RecoveryCheckpoint, decode_offsets};
+use ringlog_protocol::types::{Offset, Release, TopicPartition};
+use ringlog_state::metadata::kraft::{KraftError, KraftImage, translate};
+use ringlog_state::metadata::{ConfigResource, MetadataImage, MetadataRecord};
 use ringlog_storage::log::{KafkasLog, examine, extension, is_foreign_entry, parse_segment_name};
 
 use super::TakeOverError;
@@ -194,7 +194,7 @@ fn check_directories(entries: &[DirEntry], image: &MetadataImage) -> Result<(), 
 /// All partitions with their topics' ids.
 fn partitions(
     image: &MetadataImage,
-) -> impl Iterator<Item = (TopicPartition, ringlog_base::types::TopicId)> {
+) -> impl Iterator<Item = (TopicPartition, ringlog_protocol::types::TopicId)> {
     image.topics().flat_map(|topic| {
         let indexes = (0..).take(topic.partitions.len());
         indexes.map(|index| {

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use ringlog_runtime::io::{Disk, Reactor};
+use ringlog_io::{Disk, Reactor};
 use ringlog_storage::log::{
     CHECKPOINT_FILE, DirectoryOptions, LogDirectory, TailBudget, adopt, move_by_entry,
 };

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use ringlog_runtime::io::Reactor;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::Reactor;
 
 use super::plan::{self, Plan};
 use super::{TakeOverError, steps, trust};

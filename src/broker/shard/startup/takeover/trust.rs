@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use ringlog_runtime::io::Reactor;
+use ringlog_io::Reactor;
 use ringlog_storage::log::{check_failed_flush, record_failed_flush};
 
 use super::TakeOverError;

@@ -1,4 +1,4 @@
-use ringlog_base::batch::{BatchIter, CrcCheck};
+use ringlog_protocol::batch::{BatchIter, CrcCheck};
 
 use super::*;
 use crate::log::read::index_search::{Neighbours, up_to_offset};

@@ -1,4 +1,4 @@
-use ringlog_base::batch::{BatchBuilder, BatchOptions};
+use ringlog_protocol::batch::{BatchBuilder, BatchOptions};
 
 use super::Origin::*;
 use super::*;

@@ -78,7 +78,7 @@ impl<L: Clone> Scheduler<L> {
 mod tests {
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
-    use ringlog_base::types::Monotonic;
+    use ringlog_protocol::types::Monotonic;
 
     use super::*;
     use crate::log::schedule::tests::cloud_volume_settings;

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::ops::Range;
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
-use ringlog_runtime::io::OPERATION_SIZE_MAX;
+use ringlog_io::OPERATION_SIZE_MAX;
+use ringlog_protocol::types::Monotonic;
 
 use super::{Arrival, Order, Phase, Scheduler, Slot};
 use crate::log::schedule::sizes::{DiskSizes, EFFICIENT_SIZE_MIN, SMALL_SIZE_MAX};

@@ -2,9 +2,9 @@
 
 use std::cell::{Cell, RefCell};
 
-use ringlog_base::types::Offset;
-use ringlog_formats::log_state::journal_link::JournalLink;
-use ringlog_runtime::io::{DetachedFile, Disk, File, Semaphore};
+use ringlog_io::{DetachedFile, Disk, File, Semaphore};
+use ringlog_log_state::journal_link::JournalLink;
+use ringlog_protocol::types::Offset;
 
 use super::link::LinkState;
 use super::{CheckpointFile, IndexSynced};

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use ringlog_formats::log_state::journal_link::JournalLink;
+use ringlog_log_state::journal_link::JournalLink;
 
 /// The link of an open log.
 #[derive(Default)]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::batch::{BatchIter, ControlRecord, CrcCheck, control_batch};
-use ringlog_base::types::ProducerId;
+use ringlog_protocol::batch::{BatchIter, ControlRecord, CrcCheck, control_batch};
+use ringlog_protocol::types::ProducerId;
 
 use super::fixture::*;
 
@@ -76,8 +76,8 @@ pub(super) async fn fetch(log: &Log, request: ReadRequest) -> Result<Option<Fetc
     }))
 }
 
-fn is_abort(batch: &ringlog_base::batch::BatchView<'_>) -> bool {
-    let record = ringlog_base::batch::RecordIter::new(batch, batch.payload()).next();
+fn is_abort(batch: &ringlog_protocol::batch::BatchView<'_>) -> bool {
+    let record = ringlog_protocol::batch::RecordIter::new(batch, batch.payload()).next();
     let marker = ControlRecord::parse(&record.unwrap().unwrap()).unwrap();
     matches!(marker, ControlRecord::EndTransaction { is_commit, .. } if !is_commit)
 }

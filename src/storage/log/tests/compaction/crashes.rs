@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use ringlog_runtime::io::sim::ProcessId;
+use ringlog_io::sim::ProcessId;
 
 use super::fixture::*;
 

@@ -3,8 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
-use ringlog_base::metrics::Counter;
-use ringlog_settings::config::CleanerConfig;
+use ringlog_config::CleanerConfig;
+use ringlog_protocol::metrics::Counter;
 
 use super::fixture::*;
 

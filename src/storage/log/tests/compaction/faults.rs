@@ -1,6 +1,6 @@
 //! Cleaning on a disk that is corrupt, failing or nearly full.
 
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_io::sim::DiskFault;
 
 use super::fixture::*;
 

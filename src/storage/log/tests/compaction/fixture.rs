@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use ringlog_base::batch::{
+use ringlog_config::{CleanerConfig, CompactionConfig};
+use ringlog_protocol::batch::{
     BatchIter, BatchView, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, RecordIter,
 };
-use ringlog_settings::config::{CleanerConfig, CompactionConfig};
 
 pub(super) use super::super::format::{formatted, version};
 pub(super) use super::super::*;
@@ -227,7 +227,7 @@ pub(super) fn file_path(base_offset: Offset, extension: &str) -> PathBuf {
 
 pub(super) fn corruption_count(directory: &LogDirectory) -> u64 {
     let snapshot = directory.metrics().snapshot();
-    snapshot.counter(ringlog_base::metrics::Counter::CorruptBatches)
+    snapshot.counter(ringlog_protocol::metrics::Counter::CorruptBatches)
 }
 
 pub(super) const FAST: VerifyPace = VerifyPace {

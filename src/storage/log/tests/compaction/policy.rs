@@ -1,8 +1,8 @@
 //! Which records a pass removes, and when a pass is due.
 
-use ringlog_base::batch::{Codec, ControlRecord, control_batch};
-use ringlog_runtime::io::sim::Random;
-use ringlog_settings::config::{CleanerConfig, CompactionConfig};
+use ringlog_config::{CleanerConfig, CompactionConfig};
+use ringlog_io::sim::Random;
+use ringlog_protocol::batch::{Codec, ControlRecord, control_batch};
 
 use super::fixture::*;
 

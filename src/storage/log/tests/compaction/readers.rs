@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use ringlog_settings::config::CleanerConfig;
+use ringlog_config::CleanerConfig;
 
 use super::fixture::*;
 

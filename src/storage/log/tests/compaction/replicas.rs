@@ -1,6 +1,6 @@
 //! A follower's log: replicated appends, with the gaps that a compacted leader has.
 
-use ringlog_formats::log_state::{EpochEntry, SequenceVerdict};
+use ringlog_log_state::{EpochEntry, SequenceVerdict};
 
 use super::fixture::*;
 

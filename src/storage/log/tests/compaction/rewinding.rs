@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use ringlog_formats::log_state::{LogState, ProducerState};
+use ringlog_log_state::{LogState, ProducerState};
 
 use super::fixture::*;
 use super::replicas::{placed, replicate, small};

@@ -4,8 +4,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use ringlog_base::types::ProducerId;
-use ringlog_settings::config::CleanerConfig;
+use ringlog_config::CleanerConfig;
+use ringlog_protocol::types::ProducerId;
 
 use super::committed::*;
 use super::fixture::*;

@@ -1,7 +1,7 @@
 //! Transactions in a log: the index of aborted ones, markers under compaction, and imports.
 
-use ringlog_formats::log_state::{AbortedTransaction, RecoveryCheckpoint};
-use ringlog_settings::config::CleanerConfig;
+use ringlog_config::CleanerConfig;
+use ringlog_log_state::{AbortedTransaction, RecoveryCheckpoint};
 
 use super::committed::*;
 use super::fixture::*;

@@ -1,6 +1,6 @@
 //! A verification cursor stays valid while its log changes between two steps.
 
-use ringlog_base::metrics::Counter;
+use ringlog_protocol::metrics::Counter;
 
 use super::fixture::*;
 

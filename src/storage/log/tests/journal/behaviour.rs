@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use ringlog_base::metrics::Counter;
-use ringlog_formats::log_state::FoundCheckpoints;
-use ringlog_formats::log_state::journal_link::JournalLink;
-use ringlog_runtime::io::FileSystem;
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_io::FileSystem;
+use ringlog_io::sim::DiskFault;
+use ringlog_log_state::FoundCheckpoints;
+use ringlog_log_state::journal_link::JournalLink;
+use ringlog_protocol::metrics::Counter;
 
 use super::super::*;
 use super::fixture::{OPTIONS, acknowledged, config, load, start, timestamps};
@@ -127,7 +127,7 @@ fn a_log_that_cannot_open_keeps_its_batches_for_later() {
         let properties = Path::new(DIRECTORY).join("meta.properties");
         let properties = disk.read_file(&properties, 4096).await.unwrap();
         assert!(
-            ringlog_formats::log_state::has_journal(&String::from_utf8_lossy(&properties)),
+            ringlog_log_state::has_journal(&String::from_utf8_lossy(&properties)),
             "an older release would ignore the saved batches"
         );
         disk.write_file(&path, text).await.unwrap();
@@ -230,7 +230,7 @@ fn an_idle_journal_empties_itself() {
     run(&sim, async |reactor| {
         let journals = Journals::default();
         let directory = load(&reactor, &journals).await;
-        let key = ringlog_base::types::TopicIdPartition {
+        let key = ringlog_protocol::types::TopicIdPartition {
             topic_id: TopicId([b'p'; 16]),
             partition: 0,
         };

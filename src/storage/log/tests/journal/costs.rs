@@ -1,7 +1,7 @@
 //! The writes, flushes and waits that power-safe appends may cost.
 
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_io::sim::DiskFault;
+use ringlog_protocol::metrics::Counter;
 
 use super::super::*;
 use super::behaviour::disk_operations;
@@ -52,7 +52,7 @@ fn a_batch_that_waits_for_its_flush_is_not_copied_to_the_cached_ring() {
             .await
             .unwrap();
         let ring = file
-            .read_at(0, 4096, ringlog_runtime::io::IoClass::Commit)
+            .read_at(0, 4096, ringlog_io::IoClass::Commit)
             .await
             .unwrap();
         assert!(ring[..] == [0; 4096]);

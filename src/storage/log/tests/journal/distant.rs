@@ -1,7 +1,7 @@
 //! The journal on a disk with a long round trip and bandwidth to spare.
 
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_io::sim::DiskFault;
+use ringlog_protocol::metrics::Counter;
 
 use super::super::*;
 use super::fixture::{OPTIONS, acknowledged, config, start, start_with, timestamps, with_route};
@@ -28,7 +28,7 @@ fn the_round_trip_is_known_at_startup_and_sizes_the_writes_of_zeros() {
             let file = disk.open(path, options).await.unwrap();
             let writes = || (directory.metrics().snapshot()).counter(Counter::DiskWrites);
             let before = writes();
-            let zeros = file.write_zeros(0, 4 << 20, ringlog_runtime::io::IoClass::Background);
+            let zeros = file.write_zeros(0, 4 << 20, ringlog_io::IoClass::Background);
             zeros.await.unwrap();
             assert_eq!(writes() - before, expected);
         });

@@ -1,8 +1,8 @@
 //! A process with a journal, started in the steps that a broker takes.
 
-use ringlog_base::batch::{BatchIter, CrcCheck};
-use ringlog_base::types::DirectoryId;
-use ringlog_formats::log_state::MetaProperties;
+use ringlog_log_state::MetaProperties;
+use ringlog_protocol::batch::{BatchIter, CrcCheck};
+use ringlog_protocol::types::DirectoryId;
 
 use super::super::*;
 

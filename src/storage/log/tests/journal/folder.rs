@@ -1,8 +1,8 @@
 //! Journals on a disk of their own, which fails, hangs or fills up.
 
-use ringlog_base::metrics::Counter;
-use ringlog_formats::log_state::ring_ends::RING_ENDS_FILE;
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_io::sim::DiskFault;
+use ringlog_log_state::ring_ends::RING_ENDS_FILE;
+use ringlog_protocol::metrics::Counter;
 
 use super::super::*;
 use super::fixture::{FOLDER_PARENT, OPTIONS, acknowledged, start_with, timestamps};

@@ -2,8 +2,8 @@
 
 use std::cell::{Cell, RefCell};
 
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::sim::{DiskFault, Random};
+use ringlog_io::sim::{DiskFault, Random};
+use ringlog_protocol::metrics::Counter;
 
 use super::super::*;
 use super::fixture::{FOLDER_PARENT, load_with, timestamps};

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use ringlog_formats::log_state::journal_link::JournalLink;
+use ringlog_log_state::journal_link::JournalLink;
 
 use super::super::*;
 use super::behaviour::disk_operations;

@@ -1,8 +1,8 @@
 //! Kill-safe bulk that is faster than its disk.
 
-use ringlog_base::metrics::Counter;
-use ringlog_runtime::io::sim::DiskFault;
-use ringlog_settings::config::BrokerConfig;
+use ringlog_config::BrokerConfig;
+use ringlog_io::sim::DiskFault;
+use ringlog_protocol::metrics::Counter;
 
 use super::super::*;
 use super::fixture::{OPTIONS, acknowledged, config, link, start_with};

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 
-use ringlog_runtime::io::sim::{DiskLimits, Drive};
+use ringlog_io::sim::{DiskLimits, Drive};
 
 use super::super::*;
 use super::fixture::{FOLDER_PARENT, OPTIONS, acknowledged, config, load_with, with_route};

@@ -1,4 +1,4 @@
-use ringlog_base::types::{TopicId, TopicIdPartition};
+use ringlog_protocol::types::{TopicId, TopicIdPartition};
 
 use super::*;
 

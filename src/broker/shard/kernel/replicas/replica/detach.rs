@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use ringlog_base::metrics::TrafficCounter;
-use ringlog_machines::metadata::is_internal_topic;
+use ringlog_protocol::metrics::TrafficCounter;
+use ringlog_state::metadata::is_internal_topic;
 use ringlog_storage::log::DetachedLog;
 
 use super::Replica;

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use ringlog_base::types::{DirectoryId, Offset, Timestamp};
-use ringlog_formats::log_state::{UnverifiedRange, VerificationProgress};
+use ringlog_log_state::{UnverifiedRange, VerificationProgress};
+use ringlog_protocol::types::{DirectoryId, Offset, Timestamp};
 
 /// Milliseconds on the monotonic clock. Times of earlier processes are negative.
 pub(super) type Uptime = i64;

@@ -7,9 +7,9 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::DirectoryId;
-use ringlog_formats::log_state::{UnverifiedRange, VERIFICATION_FILE, VerificationProgress};
-use ringlog_runtime::io::{Notify, Semaphore};
+use ringlog_io::{Notify, Semaphore};
+use ringlog_log_state::{UnverifiedRange, VERIFICATION_FILE, VerificationProgress};
+use ringlog_protocol::types::DirectoryId;
 use ringlog_storage::log::{LogDirectory, LogError};
 
 use super::pass::{Clocks, Pass, Uptime};

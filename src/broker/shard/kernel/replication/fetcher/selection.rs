@@ -5,8 +5,8 @@ use std::ffi::OsStr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{MoveReason, NodeId, TopicIdPartition};
-use ringlog_clients::client::replica_session::Position;
+use ringlog_client::replica_session::Position;
+use ringlog_protocol::types::{MoveReason, NodeId, TopicIdPartition};
 
 use super::{Fetcher, Followed};
 use crate::shard::kernel::budgets::catch_up_size_max;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, RecentBytes};
+use ringlog_protocol::types::{Monotonic, RecentBytes};
 
 /// A response may be this much larger than the recent ones together.
 const SIZE_STEP: usize = 16 << 10;

@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use ringlog_base::types::Monotonic;
-use ringlog_settings::security::acl::{Acls, StandardAuthorizer};
+use ringlog_config::security::acl::{Acls, StandardAuthorizer};
+use ringlog_protocol::types::Monotonic;
 
 /// The identity of a follower's connection, or of a leader's stream.
 pub(crate) struct FollowerAccess {

@@ -8,12 +8,10 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::replication_stream::{
-    LaneId, LaneMessage, PushedOffsets, StoredOffsets,
-};
-use ringlog_base::types::{LeaderEpoch, TopicIdPartition};
-use ringlog_runtime::io::Notify;
+use ringlog_io::Notify;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::replication_stream::{LaneId, LaneMessage, PushedOffsets, StoredOffsets};
+use ringlog_protocol::types::{LeaderEpoch, TopicIdPartition};
 
 use super::receiver::address::{StreamAddress, StreamId};
 use crate::shard::kernel::core::Core;

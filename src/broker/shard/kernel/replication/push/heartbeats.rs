@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use ringlog_base::protocol::replication_stream::{Control, Grant};
-use ringlog_base::types::Monotonic;
+use ringlog_protocol::replication_stream::{Control, Grant};
+use ringlog_protocol::types::Monotonic;
 
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::pulse::Schedule;

@@ -1,11 +1,11 @@
 //! The bytes of a stream that were read, and are no complete message yet.
 
 use bytes::BytesMut;
-use ringlog_base::protocol::replication_stream::{
+use ringlog_io::{Reader, ReceiveBuffer};
+use ringlog_protocol::replication_stream::{
     Decoded, HEADER_SIZE_MAX, LaneId, LaneMessage, MalformedMessage, PushedOffsets, begun_append,
     decode,
 };
-use ringlog_runtime::io::{Reader, ReceiveBuffer};
 use ringlog_storage::log::PREDICTED_SIZE_MIN;
 
 /// Small messages share a buffer of this size.

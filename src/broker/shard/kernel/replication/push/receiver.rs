@@ -11,12 +11,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_lite::future;
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::replication_stream::{
-    Control, Grant, Greeting, LaneId, LaneMessage, Outbox,
-};
-use ringlog_base::types::{KafkaErrorCode, NodeId, ShardId, TopicIdPartition};
-use ringlog_runtime::io::{Closer, Notify, OneshotSender, Reader, Writer, oneshot};
+use ringlog_io::{Closer, Notify, OneshotSender, Reader, Writer, oneshot};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::replication_stream::{Control, Grant, Greeting, LaneId, LaneMessage, Outbox};
+use ringlog_protocol::types::{KafkaErrorCode, NodeId, ShardId, TopicIdPartition};
 
 use self::address::{StreamAddress, StreamId};
 use self::affinity::Affinity;

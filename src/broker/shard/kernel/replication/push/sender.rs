@@ -8,12 +8,10 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use ringlog_base::protocol::replication_stream::{
-    LaneId, LaneMessage, PushedOffsets, RECORDS_SIZE_MAX,
-};
-use ringlog_base::types::{LeaderEpoch, NodeId, Offset};
-use ringlog_machines::partition::{FollowerFetch, Lanes};
-use ringlog_settings::security::acl::Acls;
+use ringlog_config::security::acl::Acls;
+use ringlog_protocol::replication_stream::{LaneId, LaneMessage, PushedOffsets, RECORDS_SIZE_MAX};
+use ringlog_protocol::types::{LeaderEpoch, NodeId, Offset};
+use ringlog_state::partition::{FollowerFetch, Lanes};
 use ringlog_storage::log::{ReadBatches, ReadOutcome, ReadRequest};
 
 use self::moves::FormerLane;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future::or;
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::replication_stream::{
+use ringlog_io::{Closer, Notify, Reader, Writer};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::replication_stream::{
     Control, Decoded, HEADER_SIZE_MAX, LaneId, LaneMessage, MalformedMessage, Outbox,
 };
-use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
-use ringlog_machines::partition::LaneViolation;
-use ringlog_runtime::io::{Closer, Notify, Reader, Writer};
+use ringlog_protocol::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_state::partition::LaneViolation;
 
 use super::heartbeats::{Heartbeats, Silence};
 use super::inbox::{BUFFER_SIZE, Inbox};

@@ -9,7 +9,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ringlog_base::protocol::replication_stream::WindowRequest;
+use ringlog_protocol::replication_stream::WindowRequest;
 
 /// The minimum windows share the budget divided by this, and the pool has the rest.
 pub(super) const FLOOR_DIVISOR: u32 = 4;

@@ -4,8 +4,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ringlog_base::protocol::replication_stream::{LaneId, LaneMessage};
-use ringlog_base::types::{NodeId, ShardId};
+use ringlog_protocol::replication_stream::{LaneId, LaneMessage};
+use ringlog_protocol::types::{NodeId, ShardId};
 
 use crate::shard::kernel::core::Core;
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_protocol::types::{Monotonic, ShardId};
 
 /// Fewer appends do not show where the load is.
 const APPEND_COUNT_MIN: usize = 32;

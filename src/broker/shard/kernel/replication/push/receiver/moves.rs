@@ -9,10 +9,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::replication_stream::Outbox;
-use ringlog_base::types::ShardId;
-use ringlog_runtime::io::{DetachedConnection, Notify};
+use ringlog_io::{DetachedConnection, Notify};
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::replication_stream::Outbox;
+use ringlog_protocol::types::ShardId;
 
 use super::{Incoming, Receiver, Stream};
 use crate::shard::kernel::core::Core;

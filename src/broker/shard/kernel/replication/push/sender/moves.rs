@@ -8,8 +8,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::protocol::replication_stream::{LaneId, LaneMessage};
-use ringlog_base::types::{NodeId, Offset, ShardId};
+use ringlog_protocol::replication_stream::{LaneId, LaneMessage};
+use ringlog_protocol::types::{NodeId, Offset, ShardId};
 
 use super::{OutgoingLanes, Senders};
 use crate::shard::kernel::core::Core;

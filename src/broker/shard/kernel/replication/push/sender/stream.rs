@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
-use ringlog_base::metrics::Counter;
-use ringlog_base::protocol::messages::FetchRequest;
-use ringlog_base::protocol::messages::fetch_request::ReplicaState;
-use ringlog_base::protocol::replication_stream::{
+use ringlog_protocol::messages::FetchRequest;
+use ringlog_protocol::messages::fetch_request::ReplicaState;
+use ringlog_protocol::metrics::Counter;
+use ringlog_protocol::replication_stream::{
     Control, Grant, Greeting, LaneId, LaneMessage, PushedOffsets, QUICK_RETRANSMISSION_TAG,
     StoredOffsets, WindowRequest,
 };
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::partition::{FollowerFetch, SendPermit};
+use ringlog_protocol::types::KafkaErrorCode;
+use ringlog_state::partition::{FollowerFetch, SendPermit};
 
 use super::{Sender, Source};
 use crate::shard::kernel::broker_connection::BrokerCallError;

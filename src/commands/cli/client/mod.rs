@@ -1,6 +1,0 @@
-//! How commands reach brokers.
-
-pub(super) mod nodes;
-pub(super) mod session;
-
-pub(super) use ringlog_launcher::cli::client::properties;
