@@ -67,7 +67,8 @@ pub mod config {
     };
 }
 
-/// The reactor on which a client runs, with its sockets and files, and the signal that stops a broker.
+/// The reactor on which a client runs, with its sockets and files, and the signal that stops a
+/// broker.
 pub mod io {
     pub use ringlog_io::uring::ShardError;
     pub use ringlog_io::{

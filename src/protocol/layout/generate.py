@@ -182,7 +182,8 @@ def api_module(jar: zipfile.ZipFile, api: str) -> tuple[str, list[str]]:
 def request_types(jar: zipfile.ZipFile) -> str:
     keys = sorted((load(jar, f"{api}Request")["apiKey"], api) for api in APIS)
     arms = "".join(
-        f"            {key} => $function::<messages::{api}Request>$arguments,\n" for key, api in keys
+        f"            {key} => $function::<messages::{api}Request>$arguments,\n"
+        for key, api in keys
     )
     return f"""\
 //! The request type of each API, for tests that cover all of them.
