@@ -63,7 +63,7 @@ fn special_values_in_every_version() {
             }
             assert_eq!(listed.error_code, 0, "{what}");
             assert_eq!((listed.offset, listed.timestamp), expected, "{what}");
-            let has_epoch = version >= 4 && timestamp != LATEST_TIERED;
+            let has_epoch = version >= 4 && listed.offset >= 0;
             assert_eq!(listed.leader_epoch >= 0, has_epoch, "{what}");
         }
     }

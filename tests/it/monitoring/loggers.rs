@@ -65,11 +65,12 @@ fn loggers_are_modules_and_invalid_changes_are_rejected() {
     let before = wire.call(4, &request);
     for logger in &before.results[0].configs[1..] {
         let path = logger.name.replace('.', "/").replacen("ringlog", ".", 1);
-        // A target names neither the module's crate nor the shard's kernel.
+        // A target omits the shard's kernel, and a crate that only groups modules.
         let in_kernel = path.replacen("shard/", "shard/kernel/", 1);
-        let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").read_dir();
-        let mut crates = crates.unwrap().map(|it| it.unwrap().path());
-        let is_module = crates.any(|it| it.join(&path).is_dir() || it.join(&in_kernel).is_dir());
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+        let crates = source.read_dir().unwrap().map(|it| it.unwrap().path());
+        let mut parents = crates.chain([source.clone()]);
+        let is_module = parents.any(|it| it.join(&path).is_dir() || it.join(&in_kernel).is_dir());
         assert!(is_module, "{path}");
     }
     for (node, operation, expected) in [

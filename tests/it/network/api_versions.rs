@@ -43,7 +43,7 @@ fn every_version_lists_what_is_served_and_nothing_else() {
         let smallest = response.supported_features.iter().map(|f| f.min_version);
         assert_eq!(
             smallest.min(),
-            [None, None, None, Some(7), Some(0)][version as usize]
+            [None, None, None, Some(7), Some(0), Some(0)][version as usize]
         );
         assert_eq!(response.finalized_features.is_empty(), version < 3);
         assert!(version < 3 || response.finalized_features_epoch >= 0);
