@@ -16,7 +16,7 @@ const MESSAGES: &str = include_str!("../../../tests/golden/corpus/messages.jsonl
 const FRAMES: &str = include_str!("../../../tests/golden/corpus/frames.jsonl");
 
 /// Kinds (direction, key, version) of the corpus that the crate has.
-const KIND_COUNT: usize = 577;
+const KIND_COUNT: usize = 617;
 
 #[derive(Deserialize)]
 struct Row {
