@@ -23,7 +23,7 @@ sys.path.insert(0, str(BENCH))
 from scripts.disks import options as disks_options  # noqa: E402
 from scripts.disks import rows as disks_rows  # noqa: E402
 from scripts.results import chart as results_chart  # noqa: E402
-from scripts.results import disks, drives, slow_node  # noqa: E402
+from scripts.results import disks, drives, headlines, slow_node  # noqa: E402
 
 script = SimpleNamespace(**runpy.run_path(str(BENCH / "publish-results")))
 HEADLINES = [
@@ -137,7 +137,7 @@ def measurements(summary, emulated=None):
 
 
 def lead(summary, emulated=None):
-    return " ".join(script.lead_text(measurements(summary, emulated)).split())
+    return script.headlines_text(measurements(summary, emulated))
 
 
 def imitate(program, words):
@@ -188,39 +188,37 @@ class Headlines(unittest.TestCase):
     def test_a_headline_without_a_valid_round_is_an_error(self):
         self.assertRaisesRegex(ValueError, "librdkafka-backlog", lead, rows(2)[:-1])
 
-    def test_the_lead_states_losses_and_wins(self):
+    def test_the_table_has_the_equal_guarantee_first_and_states_losses_and_wins(self):
         text = lead(rows(2))
-        self.assertIn("slower than Kafka without a flush in 14 of these 14 cases, with 80%", text)
-        self.assertIn("at least 5.00 times as fast as Kafka with one", text)
-        self.assertIn("2.0 times Kafka's CPU time to read a backlog", text)
-        self.assertIn("p99 is higher (8.0 ms against 2.0 ms) at a quarter", text)
+        self.assertIn("| Figure | Ringlog | Kafka, flush | Kafka, no flush |", text)
+        self.assertIn("| Cloud volume: keyed, eight producers (MB/s) | 100 | 20.0 | 125 |", text)
+        self.assertIn("first read (ms/MB) | 200 | – | 100 |", text)
+        self.assertRegex(text, r"a quarter .* \| 8.00 \| – \| 2.00 \|")
 
-    def test_the_smallest_win_is_not_rounded_up(self):
-        close = runs(ringlog=[(0.545,)], kafka=[(1,)], kafka_flush=[(0.5,)])
-        self.assertIn("at least 1.09 times as fast as Kafka with one", lead(rows(2), close))
-
-    def test_one_loss_among_wins_is_stated(self):
+    def test_the_table_has_the_worst_load_against_each_kafka(self):
         mixed = runs(ringlog=[(1,)], kafka=[(0.5,)], kafka_flush=[(0.1,)])
-        mixed[0]["figures"]["mb_per_s"] /= 8
-        self.assertIn("in 1 of these 14 cases, with 25% of its rate", lead(rows(2), mixed))
+        for disk, broker in [("sata", "kafka"), ("raid", "kafka-flush")]:
+            disks.rounds(mixed, disks.Load(disk, "bulk-4"), broker)[0]["mb_per_s"] *= 20
+        titles = re.findall(r"(?m)^\| (.*) \(MB/s\)", lead(rows(2), mixed))
+        expected = [f"{it}: bulk, four producers" for it in ["Hard-disk RAID", "SATA SSD"]]
+        self.assertEqual(titles[1:], expected)
 
-    def test_the_lead_has_no_latency_of_a_broker_that_fell_behind(self):
+    def test_the_table_has_no_latency_of_a_broker_that_fell_behind(self):
         behind = runs(ringlog=[(0.1, 1, False)], kafka=[(0.5, 2)], kafka_flush=[(0.1,)])
-        self.assertIn("higher (overloaded against 2.0 ms) at half", lead(rows(2), behind))
+        self.assertIn("| Reaches only 12.5 MB/s | – | 2.00 |", lead(rows(2), behind))
 
-    def test_the_lead_has_the_worst_client_of_each_broker_beside_a_slow_node(self):
-        pattern = "1.5 s and 12 ms for Ringlog, 0.1 s and 10 ms for .* 20.0 s and 2,000 ms for"
-        self.assertRegex(lead(rows(2)), pattern)
+    def test_the_table_has_the_worst_client_of_each_broker_beside_a_slow_node(self):
+        self.assertIn("slow (s) | 1.50 | 20.0 | 0.10 |", lead(rows(2)))
 
 
 class Pages(unittest.TestCase):
-    def test_the_readme_gets_the_chart_and_keeps_no_table_of_results(self):
+    def test_the_readme_gets_a_table_and_the_chart_and_keeps_its_prose(self):
         old = script.README.read_text()
         new = script.front_page(old, measurements(rows(2)))
-        self.assertRegex(new, r"!\[Bar chart.*Ringlog 80 to 80%.*\]\(bench/drives.svg\)")
-        self.assertNotIn("| Ringlog |", new)
-        self.assertEqual(*(re.findall(r"(?m)^## .*", it) for it in (old, new)))
-        self.assertEqual(*(it.partition("## Main limitations")[2] for it in (old, new)))
+        before, generated, after = re.split(r"<!-- headlines: \w+ -->", new)
+        self.assertEqual([before, after], re.split(r"<!-- headlines: \w+ -->", old)[::2])
+        self.assertRegex(generated, r"\A\n\n(\|.*\n)+\n!\[.*\]\(bench/drives.svg\)\n\n\Z")
+        self.assertRegex(generated, "Bar chart.*Ringlog 80 to 80%")
         self.assertEqual(script.front_page(new, measurements(rows(2))), new)
 
     def test_a_generated_section_replaces_a_separate_measurement(self):
@@ -244,8 +242,7 @@ class Pages(unittest.TestCase):
         clients = slow_node.clients_of(outcomes)
         row = "| Ringlog | 10.0 | 1.50 | 9.00 (1 of 4 clients stalled) |"
         self.assertIn(row, slow_node.table(clients))
-        text = "1.5 s and 9 ms (1 of 4 clients stalled) for Ringlog, 0.1 s and 10 ms for"
-        self.assertIn(text, slow_node.sentence(clients))
+        self.assertIn("1.50 (1 of 4 clients stalled)", headlines.slow_node_row(clients))
         for figures in own.values():
             figures["after"] = None
         self.assertRaisesRegex(ValueError, "stalled all clients", slow_node.clients_of, outcomes)

@@ -1,7 +1,6 @@
-"""Turns the JSON of bench/disks into the tables and sentences of bench/publish-results."""
+"""Turns the JSON of bench/disks into the tables of bench/publish-results."""
 
 import json
-import math
 import statistics
 from collections.abc import Mapping
 from pathlib import Path
@@ -130,6 +129,13 @@ def keeps_up(figures: list[Json]) -> bool:
     return sum(it["keeps_up"] for it in figures) * 2 > len(figures)
 
 
+def figure_text(figures: list[Json], name: str) -> str:
+    """Returns the median, or the rate of a broker that did not keep up."""
+    if keeps_up(figures):
+        return number(median(figures, name))
+    return f"Reaches only {number(median(figures, 'mb_per_s'))} MB/s"
+
+
 def latency_table(runs: Runs) -> str:
     lines = [["Load", "Percentile", *(BROKERS[it] for it in LATENCY_BROKERS)]]
     for title, wanted in FIXED_LOADS.items():
@@ -139,12 +145,9 @@ def latency_table(runs: Runs) -> str:
             for broker in LATENCY_BROKERS:
                 figures = rounds(runs, wanted, broker)
                 value = median(figures, f"{name}_ms")
-                if not keeps_up(figures):
-                    cells.append(f"Reaches only {number(median(figures, 'mb_per_s'))} MB/s")
-                elif not keeps_up(ours) or value < median(ours, f"{name}_ms"):
-                    cells.append(f"**{number(value)}**")
-                else:
-                    cells.append(number(value))
+                text = figure_text(figures, f"{name}_ms")
+                is_lower = not keeps_up(ours) or value < median(ours, f"{name}_ms")
+                cells.append(f"**{text}**" if keeps_up(figures) and is_lower else text)
             lines.append(cells)
     return markdown(lines)
 
@@ -153,10 +156,7 @@ def variant_cell(runs: Runs, wanted: Load, name: str) -> str:
     """Returns Ringlog's figure, in bold if it missed its target."""
     if wanted in (*VOLUME_LOADS.values(), *FIXED_LOADS.values()):
         return SEE_ABOVE
-    figures = rounds(runs, wanted, "ringlog")
-    text = number(median(figures, name))
-    if not keeps_up(figures):
-        text = f"Reaches only {number(median(figures, 'mb_per_s'))} MB/s"
+    text = figure_text(rounds(runs, wanted, "ringlog"), name)
     is_missed = any(it["is_met"] is False for it in outcomes(runs, wanted, "ringlog"))
     return f"**{text}**" if is_missed else text
 
@@ -176,41 +176,6 @@ def variant_tables(runs: Runs) -> str:
         loads = [Load("gp3", row), Load("gp3", row, journal="second")]
         latencies.append([f"`{row}`", *(variant_cell(runs, it, "p99_ms") for it in loads)])
     return f"{markdown(shares)}\n\n{markdown(latencies)}"
-
-
-def rate_clause(runs: Runs, broker: str, name: str) -> str:
-    """Counts the losses on all drives, and states the worst ratio."""
-    ratios = [round(rate_ratios(runs, it, broker)["median"], 2) for it in DRIVE_LOADS]
-    loss_count = sum(it < 1 for it in ratios)
-    if not loss_count:
-        return f"at least {min(ratios):.2f} times as fast as {name}"
-    return (
-        f"slower than {name} in {loss_count} of these {len(ratios)} cases, with "
-        f"{min(ratios):.0%} of its rate at worst"
-    )
-
-
-def rate_sentence(runs: Runs) -> str:
-    return (
-        f"Ringlog is {rate_clause(runs, 'kafka', 'Kafka without a flush')}, and "
-        f"{rate_clause(runs, 'kafka-flush', 'Kafka with one')}."
-    )
-
-
-def latency_clause(runs: Runs, wanted: Load) -> str:
-    both = [rounds(runs, wanted, it) for it in LATENCY_BROKERS]
-    ours, theirs = (median(it, "p99_ms") if keeps_up(it) else math.inf for it in both)
-    verdict = "lower" if ours < theirs else "higher" if ours > theirs else "the same"
-    texts = ("overloaded" if it == math.inf else f"{it:.1f} ms" for it in (ours, theirs))
-    return f"{verdict} ({' against '.join(texts)})"
-
-
-def latency_sentence(runs: Runs) -> str:
-    quarter, half = (latency_clause(runs, it) for it in FIXED_LOADS.values())
-    return (
-        f"compared with Kafka without a flush, Ringlog's p99 is {quarter} at a quarter of the "
-        f"cloud volume's bandwidth, and {half} at half."
-    )
 
 
 def setup_text(it: Load) -> str:

@@ -1,4 +1,4 @@
-"""Turns the JSON of bench/slow-node into the table and the sentence of bench/publish-results."""
+"""Turns the JSON of bench/slow-node into the table of bench/publish-results."""
 
 import json
 from pathlib import Path
@@ -60,15 +60,3 @@ def table(clients: Clients) -> str:
         healthy, wait, p99 = map(number, worst(clients[broker]))
         lines.append([title, healthy, wait, p99 + stall_note(clients[broker])])
     return markdown(lines)
-
-
-def sentence(clients: Clients) -> str:
-    texts = {}
-    for broker, own in clients.items():
-        _, wait, p99 = worst(own)
-        texts[broker] = f"{wait:.1f} s and {p99:,.0f} ms{stall_note(own)}"
-    return (
-        f"when one node of three gets a 300 ms disk, the longest wait and the p99 afterwards are "
-        f"{texts['ringlog']} for Ringlog, {texts['kafka']} for Kafka without a flush, and "
-        f"{texts['kafka-flush']} for Kafka with one."
-    )
