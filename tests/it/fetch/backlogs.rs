@@ -3,7 +3,6 @@
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 
-use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use ringlog_protocol::metrics::Counter;
 
@@ -161,16 +160,18 @@ fn pages_that_are_evicted_during_a_response_are_verified_again() {
         let topic = create(&mut wire, "t", 1, ONE_SEGMENT);
         let (written, _) = fill(&mut wire, &topic, 0, &[BATCH_SIZE; 300]);
         await_full_response(&mut wire, &topic, 28 * MIB);
-        // A new connection has small socket buffers, so the response stalls early.
-        let mut slow = if is_tls {
-            secured.wire(None)
-        } else {
-            plain.connect()
-        };
-        slow.call(0, &ApiVersionsRequest::default());
         let request = fetch_request(FETCH_VERSION, &topic, &[(0, 0)], limit(28 * MIB));
-        let sent = slow.send(FETCH_VERSION, &request);
-        eventually("the response begins", || slow.has_response().then_some(()));
+        // A busy machine may shorten any response, which then ends before the corruption.
+        let (mut slow, sent) = eventually("a full response begins", || {
+            // A new connection has small socket buffers, so the response stalls early.
+            let mut slow = if is_tls {
+                secured.wire(None)
+            } else {
+                plain.connect()
+            };
+            let sent = slow.send(FETCH_VERSION, &request);
+            (slow.peek_size().unwrap() > 27 * MIB).then_some((slow, sent))
+        });
         if is_corrupt {
             corrupt(broker, 0, 26 * MIB);
         } else {
@@ -187,7 +188,10 @@ fn pages_that_are_evicted_during_a_response_are_verified_again() {
         };
         assert!(!is_corrupt, "a corrupt batch was sent");
         let records = records_of(&partitions_of(response)[0]);
-        assert!(records.len() > 270 && records.iter().zip(&written).all(|(a, b)| a.value == *b));
+        assert!(records.len() > 270, "{} records", records.len());
+        for (offset, (record, value)) in records.iter().zip(&written).enumerate() {
+            assert!(record.value == *value, "offset {offset}");
+        }
         assert!(broker.snapshot().counter(Counter::FetchedBytesDirect) > MIB as u64);
     }
 }

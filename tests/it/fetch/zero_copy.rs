@@ -164,11 +164,11 @@ fn resident_batches_are_verified_once_and_again_after_an_eviction() {
             (0, 0),
             FetchOptions::default(),
         );
-        assert_eq!(records_of(&data).len(), 10);
-        broker.snapshot().counter(Counter::DiskReadBytes) - before
+        let read_size = broker.snapshot().counter(Counter::DiskReadBytes) - before;
+        (records_of(&data).len() == 10).then_some(read_size)
     };
-    eventually("a fetch reads nothing", || {
-        (bytes_read_for_a_fetch() == 0).then_some(())
+    eventually("a full fetch reads nothing", || {
+        (bytes_read_for_a_fetch()? == 0).then_some(())
     });
     if broker
         .info()
@@ -179,9 +179,9 @@ fn resident_batches_are_verified_once_and_again_after_an_eviction() {
         // The pages of a tmpfs cannot be evicted.
         return;
     }
-    eventually("a fetch reads the segment again", || {
+    eventually("a full fetch reads the segment again", || {
         evict(&first_segment(&broker, 0));
-        (bytes_read_for_a_fetch() > 1_000_000).then_some(())
+        (bytes_read_for_a_fetch()? > 1_000_000).then_some(())
     });
 }
 
@@ -252,10 +252,13 @@ fn stalled_fetch(broker: &TestBroker) -> (Topic, Wire, impl FnOnce(&mut Wire) + 
         max_bytes: i32::MAX,
         ..FetchOptions::default()
     };
-    let mut slow = broker.connect();
     let request = fetch_request(FETCH_VERSION, &topic, &partitions, options);
-    let sent = slow.send(FETCH_VERSION, &request);
-    eventually("the response begins", || slow.has_response().then_some(()));
+    // A busy machine may shorten any response.
+    let (slow, sent) = eventually("a full response begins", || {
+        let mut slow = broker.connect();
+        let sent = slow.send(FETCH_VERSION, &request);
+        (slow.peek_size().unwrap() > 16_000_000).then_some((slow, sent))
+    });
     let check = move |slow: &mut Wire| {
         let partitions = partitions_of(slow.receive(sent));
         assert_eq!(partitions.len(), 16);

@@ -26,6 +26,8 @@ pub(crate) struct Wire {
     stream: TcpStream,
     tls: Option<ClientConnection>,
     next_correlation_id: i32,
+    /// The size of the next frame, if its prefix is already read.
+    next_size: Option<usize>,
 }
 
 /// A request that was sent and whose answer was not read yet.
@@ -69,6 +71,7 @@ impl Wire {
             stream,
             tls: None,
             next_correlation_id: 1,
+            next_size: None,
         }
     }
 
@@ -144,16 +147,25 @@ impl Wire {
 
     /// Reads one frame, or sees the connection closed.
     pub(crate) fn read(&mut self) -> Outcome {
-        let mut prefix = [0; FRAME_PREFIX_SIZE];
-        if !self.fill(&mut prefix) {
+        let Some(size) = self.peek_size() else {
             return Outcome::Closed;
-        }
-        let size = response_frame_size(prefix, RESPONSE_SIZE_MAX).expect("a sound frame size");
+        };
+        self.next_size = None;
         let mut frame = vec![0; size];
         if !self.fill(&mut frame) {
             return Outcome::Closed;
         }
         Outcome::Frame(Bytes::from(frame))
+    }
+
+    /// Waits until the next frame begins, and returns its size. It can still be read.
+    pub(crate) fn peek_size(&mut self) -> Option<usize> {
+        if self.next_size.is_none() {
+            let prefix = self.read_size()?.to_be_bytes();
+            let size = response_frame_size(prefix, RESPONSE_SIZE_MAX).expect("a sound frame size");
+            self.next_size = Some(size);
+        }
+        self.next_size
     }
 
     /// Reads only a frame's size prefix. `None` if the broker has closed the connection.
