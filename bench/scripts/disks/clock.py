@@ -46,7 +46,9 @@ class Clock:
         if not self.is_slow:
             return []
         setting = f"{self.factor} {self.monotonic_origin_ns} {self.unix_origin_ns}"
-        return ["env", f"LD_PRELOAD={library()}", f"SLOW_CLOCK={setting}"]
+        # jemalloc's threads sleep until a time on the slow clock, which has passed on the real one.
+        no_spinning = "_RJEM_MALLOC_CONF=background_thread:false"
+        return ["env", f"LD_PRELOAD={library()}", f"SLOW_CLOCK={setting}", no_spinning]
 
     def is_used_by(self, pid: int) -> bool:
         return not self.is_slow or f"/{library().name}\n" in Path(f"/proc/{pid}/maps").read_text()
