@@ -14,6 +14,8 @@ pub struct IoBudgets {
     pub background_max: usize,
     pub is_background_set: bool,
     pub flush_step: usize,
+    /// Otherwise a disk with slow flushes gets a larger step.
+    pub is_flush_step_set: bool,
     pub allows_dsync: bool,
     /// Per shard, for all log directories.
     pub kernel_workers_max: u32,
@@ -45,6 +47,7 @@ impl BrokerConfig {
             background_max: number("shard.background.io.max.bytes") as usize,
             is_background_set: self.settings.is_set("shard.background.io.max.bytes"),
             flush_step: number("shard.flush.step.bytes") as usize,
+            is_flush_step_set: self.settings.is_set("shard.flush.step.bytes"),
             allows_dsync: self.settings.boolean("shard.write.dsync.enable"),
             kernel_workers_max,
             cleaner_rate: CleanerConfig::of(&self.settings).bytes_per_second,
@@ -62,12 +65,17 @@ impl fmt::Display for IoBudgets {
         write!(
             f,
             "I/O budgets: cleaner {}, verification {}; per shard: write window {} MiB, \
-             background {} MiB, flush step {} MiB, {} kernel workers",
+             background {} MiB, flush step {} MiB{}, {} kernel workers",
             rate(self.cleaner_rate, "unlimited"),
             rate(self.verify_rate.map(|it| it as f64), "off"),
             mib(self.write_window_max as f64),
             mib(self.background_max as f64),
             mib(self.flush_step as f64),
+            if self.is_flush_step_set {
+                ""
+            } else {
+                " or more"
+            },
             self.kernel_workers_max,
         )
     }
@@ -100,7 +108,7 @@ mod tests {
         assert_eq!(
             BrokerConfig::default().io_budgets().to_string(),
             "I/O budgets: cleaner unlimited, verification 1 MiB/s; per shard: write window \
-             16 MiB, background 2 MiB, flush step 16 MiB, 32 kernel workers"
+             16 MiB, background 2 MiB, flush step 16 MiB or more, 32 kernel workers"
         );
         let overrides = [
             "shard.write.window.max.bytes=3145728",

@@ -36,7 +36,8 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::Between(1 << 20, 1 << 30))
         .doc(
             "The bytes that a shard writes to kill-safe partitions in one log directory before \
-             it flushes the device. This keeps flushes short, and is not a durability guarantee.",
+             it flushes the device. This keeps flushes short, and is not a durability guarantee. \
+             Unless it is set, a disk with slow flushes gets a larger step.",
         ),
     Key::broker("shard.write.dsync.enable", Kind::Boolean)
         .own()
@@ -82,7 +83,7 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(0))
         .doc(
             "The bandwidth of each log directory's disk, for planning writes. It is not a \
-             throttle. 0 measures it at startup.",
+             throttle. With 0, the broker measures it.",
         ),
     Key::broker("log.disk.operations.per.second", Kind::Long)
         .own()
@@ -90,7 +91,7 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(0))
         .doc(
             "The operation limit of each log directory's disk, for planning writes. It is not a \
-             throttle. 0 measures it at startup.",
+             throttle. With 0, the broker measures it.",
         ),
     Key::broker("shard.journal.bytes", Kind::Long)
         .own()

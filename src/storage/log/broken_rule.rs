@@ -2,7 +2,7 @@
 
 /// A rule that a log directory breaks. Only tests and the simulator set one, through
 /// [`DirectoryOptions`](super::DirectoryOptions); no setting or command can. The numbers are those
-/// of `docs/durability.md`.
+/// of `docs/durability-rules.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BrokenRule {
     /// 1: records that are only in memory are reported as written.

@@ -162,7 +162,7 @@ impl LogDirectory {
             abort_cache: AbortCache::default(),
             cold_reads: ColdReads::new(io.reactor().clone(), io.disk().clone(), files_max),
             cached_files: CachedFiles::new(files_max),
-            checkpoints: checkpoint::Schedule::new(&io, &flusher, &open_logs),
+            checkpoints: checkpoint::Schedule::new(&io, &flusher, &open_logs, &scheduling),
             quarantines: Quarantines::new(&io, &partitions),
             journaling: Rc::new(journaling),
             io,

@@ -20,11 +20,6 @@ use flush_file::{FLUSH_FILE_AGE_MAX, examine_disk, flush_file_path, make_device_
 /// waits for one.
 const FILE_SYNCS_IN_FLIGHT_MAX: usize = 64;
 
-/// The device is flushed when a shard's kill-safe logs in one directory have left this many bytes
-/// in its volatile cache. Otherwise the next required flush would have to persist them all, and
-/// would delay every write. `shard.flush.step.bytes` replaces this default.
-const CACHED_BYTES_MAX: usize = 16 << 20;
-
 /// One shard's syncs and flushes in one log directory.
 pub struct Flusher {
     directory: Rc<DirectoryIo>,
@@ -34,8 +29,9 @@ pub struct Flusher {
     /// When the flush file was created, or when that last failed.
     flush_file_made_at: Cell<Monotonic>,
     /// Written by logs that do not wait for flushes, since the last flush of the device.
-    cached_bytes: Cell<usize>,
-    cached_bytes_max: Cell<usize>,
+    cached_bytes: Cell<u64>,
+    /// `shard.flush.step.bytes`, if it is set.
+    step_size: Cell<Option<u64>>,
     allows_dsync: Cell<bool>,
     file_syncs: Semaphore,
     /// Held during a flush of the device.
@@ -65,7 +61,7 @@ impl Flusher {
             device_flush: RefCell::new(device_flush),
             flush_file_made_at: Cell::new(directory.reactor().now()),
             cached_bytes: Cell::new(0),
-            cached_bytes_max: Cell::new(CACHED_BYTES_MAX),
+            step_size: Cell::new(None),
             allows_dsync: Cell::new(true),
             file_syncs: Semaphore::new(FILE_SYNCS_IN_FLIGHT_MAX),
             flushing: Semaphore::new(1),
@@ -114,7 +110,8 @@ impl Flusher {
     }
 
     pub fn configure(&self, budgets: &IoBudgets) {
-        self.cached_bytes_max.set(budgets.flush_step);
+        let step_size = (budgets.is_flush_step_set).then_some(budgets.flush_step as u64);
+        self.step_size.set(step_size);
         self.allows_dsync.set(budgets.allows_dsync);
     }
 
@@ -123,10 +120,11 @@ impl Flusher {
         self.allows_dsync.get() && !self.space.is_low()
     }
 
-    /// Counts `size` more bytes in the device's cache for which no flush is due.
-    pub(super) fn add_cached(self: &Rc<Self>, size: usize) {
+    /// Counts `size` more bytes in the device's cache for which no flush is due, and flushes them
+    /// in steps. Otherwise the next required flush would persist them all, and delay every write.
+    pub(super) fn add_cached(self: &Rc<Self>, size: u64, default_step_size: u64) {
         self.cached_bytes.update(|it| it + size);
-        if self.cached_bytes.get() >= self.cached_bytes_max.get() {
+        if self.cached_bytes.get() >= self.step_size.get().unwrap_or(default_step_size) {
             self.cached_bytes.set(0);
             let flusher = Rc::clone(self);
             let flushing = async move { flusher.flush_device().await };

@@ -3,7 +3,7 @@
 //! A [`Log`] lives on one shard; its handle is cheap to clone. A produce step calls
 //! [`Log::prepare_append`], then the partition's state machine on [`Log::state`], then
 //! [`Log::append`], without awaiting in between. Records are written and flushed afterwards, and
-//! [`LogProgress`] reports their progress. This layer implements the rules in `docs/durability.md`.
+//! [`LogProgress`] reports their progress. This layer implements `docs/durability-rules.md`.
 //! `docs/disk-format.md` describes the formats.
 //!
 //! A module imports only those before it in `tests/tidy/log_order.rs`, which this table follows.

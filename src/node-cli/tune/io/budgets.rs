@@ -14,9 +14,6 @@ const MIB: u64 = 1 << 20;
 const WORKERS_PER_DIRECTORY: u64 = 32;
 const WORKERS_MAX: u64 = 1024;
 
-/// A flush step lasts at least this many commits, which bounds the share of a flush's fixed cost.
-const COMMITS_PER_FLUSH_STEP: u64 = 4;
-
 pub(super) const KEYS: [&str; 6] = [
     "shard.write.window.max.bytes",
     "shard.flush.step.bytes",
@@ -59,10 +56,15 @@ fn of_directory(disk: &Measurement, profile: Profile, shards: u64, workers: u64)
         Profile::Throughput => (within(write, 20_000), 20_000, 5_000, 4, 500),
         Profile::Latency => (within(write, 5_000) / shards, 5_000, 1_000, 10, 1_000),
     };
-    let step_us = (disk.commit_us.saturating_mul(COMMITS_PER_FLUSH_STEP)).max(step_us);
+    // A flush step lasts this many commits, which bounds the share of a flush's fixed cost.
+    let commit_count = match profile {
+        Profile::Throughput => 64,
+        Profile::Latency => 4,
+    };
+    let step_us = (disk.commit_us.saturating_mul(commit_count)).max(step_us);
     [
         mib(window, 64),
-        mib(within(write, step_us), 64),
+        mib(within(write, step_us), 1024),
         // From one disk read for a consumer to all that a shard has under way for them.
         mib(within(slower, background_us) / shards, 8),
         workers,
@@ -113,8 +115,13 @@ mod tests {
                 [16, 16, 2, 64, 200, 2],
             ),
             (vec![nvme.clone()], Throughput, 64, [57, 57, 1, 32, 715, 11]),
-            (vec![rotating.clone()], Throughput, 2, [2, 8, 1, 32, 24, 1]),
-            (vec![nvme, rotating], Throughput, 2, [2, 8, 1, 64, 24, 1]),
+            (
+                vec![rotating.clone()],
+                Throughput,
+                2,
+                [2, 122, 1, 32, 24, 1],
+            ),
+            (vec![nvme, rotating], Throughput, 2, [2, 57, 1, 64, 24, 1]),
         ] {
             let budgets = derive(&disks, profile, shards).into_iter();
             let values = budgets.map(|it| {

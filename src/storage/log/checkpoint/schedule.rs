@@ -14,6 +14,7 @@ use crate::log::directory_io::DirectoryIo;
 use crate::log::flusher::Flusher;
 use crate::log::log::LogInner;
 use crate::log::open_logs::OpenLogs;
+use crate::log::scheduling::Scheduling;
 
 /// Every log with new records gets a checkpoint at this interval.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -28,16 +29,13 @@ const QUIET_ROUNDS_MAX: usize = 10;
 const POSTPONED_MAX: Duration = Duration::from_secs(44);
 
 /// A timed round takes its logs in at most this many steps. All their writes and syncs at once
-/// would hold up the appends of every partition on the disk.
+/// would hold up the appends of every partition on the disk. But each step needs its own flushes.
 const ROUND_STEPS_MAX: usize = 64;
 const ROUND_STEP_TIME: Duration = Duration::from_millis(60);
 
-/// A log gets a checkpoint at once when it has written this many bytes since its last one.
-const NEW_BYTES_MAX: u64 = 64 << 20;
-
-/// All logs of a directory and shard get one when they have written this many bytes since the last
-/// round. That bounds what recovery reads, however many logs there are.
-const ROUND_BYTES_MAX: u64 = 256 << 20;
+/// A log gets a checkpoint at once when it has written this fraction of
+/// [`Schedule::round_size_max`] since its last one.
+const LOG_DIVISOR: u64 = 4;
 
 /// Checkpoints made at the same time, per directory and shard.
 pub(in crate::log) const IN_FLIGHT_MAX: usize = 32;
@@ -56,6 +54,7 @@ pub(in crate::log) struct Schedule {
     directory: Rc<DirectoryIo>,
     flusher: Rc<Flusher>,
     logs: Rc<OpenLogs>,
+    scheduling: Rc<Scheduling>,
     changed: Notify,
     wanted: RefCell<Vec<Weak<LogInner>>>,
     /// Written to segments since the last round.
@@ -70,11 +69,13 @@ impl Schedule {
         directory: &Rc<DirectoryIo>,
         flusher: &Rc<Flusher>,
         logs: &Rc<OpenLogs>,
+        scheduling: &Rc<Scheduling>,
     ) -> Schedule {
         Schedule {
             directory: Rc::clone(directory),
             flusher: Rc::clone(flusher),
             logs: Rc::clone(logs),
+            scheduling: Rc::clone(scheduling),
             changed: Notify::new(),
             wanted: RefCell::default(),
             round_bytes: Cell::new(0),
@@ -103,15 +104,22 @@ impl Schedule {
         }
     }
 
+    /// All logs get a checkpoint when they have written this many bytes since the last round. That
+    /// bounds what recovery reads, however many logs there are.
+    fn round_size_max(&self) -> u64 {
+        self.scheduling.scheduler().sizes().checkpoint_size()
+    }
+
     /// Counts `bytes` that a log has written to its segments, which makes `written_bytes` in all.
     /// Counting flushed bytes would miss kill-safe logs, which only a checkpoint flushes.
     pub(in crate::log) fn written(&self, log: &Rc<LogInner>, bytes: u64, written_bytes: u64) {
         let before = self.round_bytes.get();
         self.round_bytes.set(before + bytes);
-        if before < ROUND_BYTES_MAX && before + bytes >= ROUND_BYTES_MAX {
+        let size_max = self.round_size_max();
+        if before < size_max && before + bytes >= size_max {
             self.changed.notify_all();
         }
-        if written_bytes >= log.checkpoint.captured_bytes.get() + NEW_BYTES_MAX {
+        if written_bytes >= log.checkpoint.captured_bytes.get() + size_max / LOG_DIVISOR {
             self.want(log);
         }
     }
@@ -126,7 +134,7 @@ impl Schedule {
         };
         while !self.directory.is_stopped() {
             let changed = self.changed.notified();
-            let is_urgent = self.round_bytes.get() >= ROUND_BYTES_MAX;
+            let is_urgent = self.round_bytes.get() >= self.round_size_max();
             if is_urgent || (round.waiting.is_empty() && reactor.now() >= round.due_at()) {
                 self.flusher.renew().await;
                 round = Round::begin(self, if is_urgent { 1 } else { ROUND_STEPS_MAX });
@@ -196,9 +204,10 @@ impl Round {
             |log: &LogInner| log.ends().appended.bytes <= log.checkpoint.covered_bytes.get();
         let is_idle = waiting.is_empty() && logs.iter().all(|it| is_covered(&it.inner));
         schedule.is_idle.set(is_idle);
+        let step_size_min = (schedule.scheduling.scheduler().sizes()).checkpoints_per_flush();
         Round {
             began_at: now,
-            step_size: waiting.len().div_ceil(step_count),
+            step_size: waiting.len().div_ceil(step_count).max(step_size_min),
             waiting,
             next_step_at: now,
             bytes: schedule.round_bytes.get(),

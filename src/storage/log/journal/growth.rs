@@ -26,6 +26,7 @@ impl Journal {
         // The header with the higher starts is the newer one.
         let starts = heads.map(|head| (head + 1).next_multiple_of(size));
         self.write_header(size, starts).await?;
+        self.sync_header(starts).await?;
         assert_eq!(self.heads(), heads, "a ring takes no frame while it grows");
         for (space, start) in self.spaces.iter().zip(starts) {
             space.restart(size, start);

@@ -1,14 +1,18 @@
 //! Frees the rings' space once the segments have its batches (rule 13).
 //!
 //! Frames are grouped into *generations* in the order of their positions. To release one, its logs
-//! write what they have not written yet, and the header then durably moves both starts past it.
+//! write what they have not written yet, and the header then moves both starts past it.
+//!
+//! The cached ring only has to survive a kill, so its space is free once the header is written. The
+//! direct ring's space, and whoever needs a partition's frames gone, wait for the header's sync.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use ringlog_io::Notify;
+use ringlog_log_state::journal::Ring;
 use ringlog_protocol::metrics::Work;
 use ringlog_protocol::types::{Monotonic, TopicIdPartition};
 
@@ -37,8 +41,14 @@ const AGE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A generation also ends at this age, so that checkpoints cover all of it before [`AGE_MIN`].
 const OPEN_AGE_MAX: Duration = Duration::from_secs(4);
 
-/// How often the memory of the requests that unwritten batches pin is checked.
-const PIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the memory of the requests that unwritten batches pin, and an unsynced header, are
+/// checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The header is synced at this interval, or when that frees this fraction of the direct ring. Both
+/// are choices: each sync stalls a drive with slow flushes (row `keyed-8`, kill-safe).
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+const UNSYNCED_DIVISOR: u64 = 32;
 
 /// The generations of a journal, oldest first. The last one may still be open.
 #[derive(Default)]
@@ -46,6 +56,13 @@ pub(super) struct Generations {
     queue: RefCell<VecDeque<Generation>>,
     /// The number of the oldest.
     first_number: Cell<u64>,
+    /// The header has durably released those below this number.
+    synced_number: Cell<u64>,
+    synced_at: Cell<Monotonic>,
+    /// The starts of a header that is not synced yet.
+    unsynced_starts: Cell<Option<[u64; 2]>>,
+    /// The partitions whose frames a power loss can bring back until then.
+    unsynced_partitions: RefCell<BTreeSet<TopicIdPartition>>,
     /// A truncation or a new log waits for those below this number.
     wanted_number: Cell<u64>,
     /// The heads of the rings when the last generation ended.
@@ -168,8 +185,12 @@ impl Journal {
     pub(super) fn start_release(&self, partition: TopicIdPartition) -> Option<u64> {
         let generations = &self.generations;
         let has_frames = |it: &Generation| it.members.iter().any(|it| it.partition == partition);
-        let index = generations.queue.borrow().iter().rposition(has_frames)?;
-        let wanted = generations.first_number.get() + index as u64 + 1;
+        let count = match generations.queue.borrow().iter().rposition(has_frames) {
+            Some(index) => index + 1,
+            None if (generations.unsynced_partitions.borrow()).contains(&partition) => 0,
+            None => return None,
+        };
+        let wanted = generations.first_number.get() + count as u64;
         generations.wanted_number.update(|known| known.max(wanted));
         generations.changed.notify_all();
         Some(wanted)
@@ -183,7 +204,7 @@ impl Journal {
         };
         loop {
             let changed = generations.changed.notified();
-            if generations.first_number.get() >= wanted {
+            if generations.synced_number.get() >= wanted {
                 return Ok(());
             }
             self.directory.check_runs()?;
@@ -234,12 +255,42 @@ impl Journal {
         let starts = generations.queue.borrow()[count - 1].ends;
         let starts = starts.expect("a generation ends before it is released");
         self.write_header(self.ring_size(), starts).await?;
-        for (space, start) in self.spaces.iter().zip(starts) {
-            assert!((space.start.get()..=space.head.get()).contains(&start));
-            space.start.set(start);
-        }
+        self.free(Ring::Cached, starts);
+        generations.unsynced_starts.set(Some(starts));
+        let partitions = members.iter().map(|it| it.partition);
+        (generations.unsynced_partitions.borrow_mut()).extend(partitions);
         generations.queue.borrow_mut().drain(..count);
         generations.first_number.update(|it| it + count as u64);
+        Ok(())
+    }
+
+    fn free(&self, ring: Ring, starts: [u64; 2]) {
+        self.spaces[ring as usize].release_to(starts[ring as usize]);
+        self.scheduling.changed.notify_all();
+    }
+
+    /// Returns the starts of the written header, if it must be synced now.
+    fn due_starts(&self, now: Monotonic) -> Option<[u64; 2]> {
+        let generations = &self.generations;
+        let starts = generations.unsynced_starts.get()?;
+        let direct = Ring::Direct as usize;
+        let freed_size = starts[direct] - self.spaces[direct].start.get();
+        let is_due = generations.wanted_number.get() > generations.synced_number.get()
+            || self.growing_to.get().is_some()
+            || freed_size >= self.ring_size() / UNSYNCED_DIVISOR
+            || now >= generations.synced_at.get() + SYNC_INTERVAL;
+        is_due.then_some(starts)
+    }
+
+    /// Makes all releases durable.
+    async fn sync_releases(&self, starts: [u64; 2]) -> Result<(), LogError> {
+        let generations = &self.generations;
+        self.sync_header(starts).await?;
+        self.free(Ring::Direct, starts);
+        generations.unsynced_starts.set(None);
+        generations.unsynced_partitions.take();
+        (generations.synced_number).set(generations.first_number.get());
+        generations.synced_at.set(self.directory.reactor().now());
         generations.changed.notify_all();
         Ok(())
     }
@@ -274,6 +325,13 @@ pub(super) async fn run(journal: Rc<Journal>) {
     let generations = &journal.generations;
     while !directory.is_stopped() {
         let now = reactor.now();
+        if let Some(starts) = journal.due_starts(now) {
+            let syncing = journal.sync_releases(starts);
+            if let Err(error) = directory.working(Work::JournalReleases, syncing).await {
+                directory.fail(&error);
+            }
+            continue;
+        }
         let count = journal.due_count(now);
         let growing_to = journal.growing_to.get();
         if count > 0 || growing_to.is_some() {
@@ -291,10 +349,10 @@ pub(super) async fn run(journal: Rc<Journal>) {
         }
         let changed = generations.changed.notified();
         let has_pins = (generations.queue.borrow().iter()).any(|it| it.pins_from.is_some());
-        if generations.is_empty() {
+        if has_pins || generations.unsynced_starts.get().is_some() {
+            reactor.timeout(CHECK_INTERVAL, changed).await;
+        } else if generations.is_empty() {
             changed.await;
-        } else if has_pins {
-            reactor.timeout(PIN_CHECK_INTERVAL, changed).await;
         } else {
             reactor.timeout(AGE_CHECK_INTERVAL, changed).await;
         }

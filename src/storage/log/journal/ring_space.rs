@@ -19,6 +19,12 @@ const STEP_DIVISOR_MIN: u64 = 8;
 const STEP_TIME_MIN: Duration = Duration::from_millis(50);
 const STEP_TIME_MAX: Duration = Duration::from_millis(500);
 
+/// Paced batches leave these fractions of a ring free, and prepared, for quiet logs. A release is
+/// always due before the first is reached. The second is a choice: more holds paced batches back
+/// for more preparations.
+const FREE_DIVISOR: u64 = 8;
+const PREPARED_DIVISOR: u64 = 32;
+
 /// Positions in one ring.
 ///
 /// **Invariant:** `start <= head <= min(prepared, start + size)`.
@@ -27,7 +33,7 @@ pub(super) struct RingSpace {
     size: Cell<u64>,
     /// The bytes at the ring's beginning that have blocks.
     allocated_size: Cell<u64>,
-    /// The start that the header on disk has durably.
+    /// Space before it may be reused (rule 13).
     pub(super) start: Cell<u64>,
     pub(super) head: Cell<u64>,
     /// Below this position the blocks exist and, in the cached ring, the pages are writable.
@@ -65,6 +71,18 @@ impl RingSpace {
     /// Returns whether `size` bytes fit only after a release. Their last unit may be written whole.
     fn is_full(&self, size: usize) -> bool {
         align_up(self.head.get() + size as u64) > align_down(self.start.get()) + self.size()
+    }
+
+    /// Returns whether little space is left until a release or the running preparation ends.
+    pub(super) fn awaits_space(&self) -> bool {
+        let prepared_size = self.prepared.get() - self.head.get();
+        self.is_full((self.size() / FREE_DIVISOR) as usize)
+            || (self.is_preparing.get() && prepared_size < self.size() / PREPARED_DIVISOR)
+    }
+
+    pub(super) fn release_to(&self, start: u64) {
+        assert!((self.start.get()..=self.head.get()).contains(&start));
+        self.start.set(start);
     }
 
     /// Takes `size` bytes and returns their position.

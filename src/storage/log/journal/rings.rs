@@ -146,7 +146,7 @@ impl Journal {
         self.prepare(Ring::Direct).await;
     }
 
-    /// Durably sets the rings' size and their starts.
+    /// Sets the rings' size and their starts, so that they survive a kill.
     pub(super) async fn write_header(
         &self,
         ring_size: u64,
@@ -165,6 +165,11 @@ impl Journal {
         };
         let written = self.space.serving_wait().retry(write).await;
         written.map_err(|error| LogError::io(self.file.path(), error))?;
+        self.directory.check_works()
+    }
+
+    /// Makes the written header durable. It has these starts.
+    pub(super) async fn sync_header(&self, starts: [u64; 2]) -> Result<(), LogError> {
         let synced = self.file.sync_data().await;
         synced.map_err(|error| LogError::flush(self.file.path(), error))?;
         self.directory.check_works()?;
@@ -198,6 +203,16 @@ impl Journal {
         self.home.is_separate
     }
 
+    /// Returns whether the ring of kill-safe logs has little space now, and will soon have more.
+    pub(in crate::log) fn awaits_space(&self) -> bool {
+        let ring = if self.has_cached_ring() {
+            Ring::Cached
+        } else {
+            Ring::Direct
+        };
+        self.spaces[ring as usize].awaits_space()
+    }
+
     /// Returns the position for a batch's frame, if the ring has space for it now.
     pub(super) fn take(self: &Rc<Self>, ring: Ring, size: usize) -> Option<u64> {
         let is_too_large = frame_size(size) as u64 > self.ring_size() / FRAME_DIVISOR;
@@ -216,6 +231,7 @@ impl Journal {
                 }
                 journal.spaces[ring as usize].is_preparing.set(false);
                 journal.commits.progressed.notify_all();
+                journal.scheduling.changed.notify_all();
             };
             self.directory.reactor().spawn(preparing).detach();
         }
@@ -314,12 +330,14 @@ impl Journal {
         Ok(true)
     }
 
-    /// Makes the cached ring durable.
+    /// Makes the cached ring durable, and the header from which recovery finds its frames.
     pub(in crate::log) async fn sync_cached(&self) -> Result<(), LogError> {
         let Some(mapped) = &self.mapped else {
             return Ok(());
         };
         let synced = mapped.sync_data().await;
-        synced.map_err(|error| LogError::flush(&self.mapped_path, error))
+        synced.map_err(|error| LogError::flush(&self.mapped_path, error))?;
+        let synced = self.file.sync_data().await;
+        synced.map_err(|error| LogError::flush(self.file.path(), error))
     }
 }

@@ -2,7 +2,9 @@
 //! and returns the next writes and syncs. `docs/architecture.md` has a picture.
 
 mod invariants;
+mod pacing;
 mod placement;
+mod second_writes;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -16,22 +18,6 @@ use super::round::{ROUND_TIME_MAX, SharedRound};
 use super::sizes::{DiskSizes, FixedRoute, SLOW_WRITE_TIME, SMALL_SIZE_MAX, window_time};
 use super::write_state::{Site, Totals, WriteState};
 use crate::log::segment::{WRITE_SIZE_MAX, align_down};
-
-/// The mean backlog of a log is at least this, if the ring has space. Its writes are twice as
-/// large. A choice: more saves padding and operations, but needs a larger ring.
-const BACKLOG_SIZE_MIN: u64 = 32 << 10;
-
-/// All backlogs together may also take the disk this long. A choice: fewer and larger writes save
-/// CPU time, but delay the commits after them.
-const BACKLOG_TIME: Duration = Duration::from_millis(4);
-
-/// The backlog takes at most this fraction of a ring, so that it is written before its release.
-/// The journal releases frames after half a ring, and a backlog is written at twice its mean size.
-const RING_DIVISOR: u64 = 4;
-
-/// With this much more backlog on the disk, appends wait until a part of it is written. A choice:
-/// more absorbs longer bursts, but lengthens that wait.
-const EXCESS_SIZE_MAX: u64 = 4 << 20;
 
 /// With fewer bytes in flight, a separate step for the syncs takes much of a round's time, so a
 /// disk with cheap syncs uses `RWF_DSYNC` (row `keyed` on XFS). The threshold is a choice.
@@ -51,6 +37,10 @@ const QUIET_TIME: Duration = Duration::from_millis(2);
 
 /// A quiet log may be ahead of that rate by this time. A choice, with the same trade-off.
 const QUIET_BURST_TIME: Duration = Duration::from_millis(200);
+
+/// A busy log stays busy for this long without batches, so that it does not pass for quiet while
+/// its producers wait for a round.
+const BUSY_TIME: Duration = ROUND_TIME_MAX;
 
 /// A log's index in its scheduler.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -182,6 +172,12 @@ pub(in crate::log) struct Scheduler<L> {
     /// Batches that were appended since the last call of [`Scheduler::next`], and earlier ones.
     arrived: Vec<Arrival>,
     waiting: VecDeque<Arrival>,
+    /// Batches of kill-safe logs that wait for second writes.
+    paced: VecDeque<Arrival>,
+    /// The paced bytes that may be placed although the second writes lag.
+    paced_credit: u64,
+    /// More of them would take the space that quiet logs need.
+    awaits_ring_space: bool,
     /// The bytes of quiet logs that have passed since the last placement.
     passed_size: u64,
     /// The logs that the last placement sent to their segments.
@@ -189,6 +185,10 @@ pub(in crate::log) struct Scheduler<L> {
     orders: VecDeque<(Slot, Order)>,
     /// The logs that wait for the window.
     write_queue: VecDeque<Slot>,
+    /// The log whose next write follows its last one at once, so that the disk need not seek.
+    run: Option<Slot>,
+    /// The bytes of its writes in a row.
+    run_size: u64,
     /// The logs whose syncs wait until the round is written.
     deferred_syncs: BTreeSet<Slot>,
     /// The logs that wait for a second write, oldest first.
@@ -222,10 +222,15 @@ impl<L: Clone> Scheduler<L> {
             seen_version: 0,
             arrived: Vec::new(),
             waiting: VecDeque::new(),
+            paced: VecDeque::new(),
+            paced_credit: 0,
+            awaits_ring_space: false,
             passed_size: 0,
             direct_count: 0,
             orders: VecDeque::new(),
             write_queue: VecDeque::new(),
+            run: None,
+            run_size: 0,
             deferred_syncs: BTreeSet::new(),
             large_backlogs: VecDeque::new(),
             window: settings.first_window(),
@@ -239,6 +244,10 @@ impl<L: Clone> Scheduler<L> {
     pub(in crate::log) fn set_journal(&mut self, ring_size: u64, is_free: bool) {
         self.settings.ring_size = ring_size;
         self.settings.is_journal_free = is_free;
+    }
+
+    pub(in crate::log) fn set_awaits_ring_space(&mut self, awaits_space: bool) {
+        self.awaits_ring_space = awaits_space;
     }
 
     pub(in crate::log) fn sizes(&self) -> &DiskSizes {
@@ -276,10 +285,12 @@ impl<L: Clone> Scheduler<L> {
         self.free.push(slot);
         self.arrived.retain(|it| it.slot != slot);
         self.waiting.retain(|it| it.slot != slot);
+        self.paced.retain(|it| it.slot != slot);
         self.orders.retain(|(ordered, _)| *ordered != slot);
         self.write_queue.retain(|it| *it != slot);
         self.deferred_syncs.remove(&slot);
         self.large_backlogs.retain(|it| *it != slot);
+        self.run.take_if(|it| *it == slot);
         state.leave_round();
         state
     }
@@ -326,7 +337,7 @@ impl<L: Clone> Scheduler<L> {
             return;
         }
         entry.is_queued = true;
-        if entry.state.passes_writes() {
+        if entry.state.passes_writes() || self.run == Some(slot) {
             self.write_queue.push_front(slot);
         } else {
             self.write_queue.push_back(slot);
@@ -347,18 +358,6 @@ impl<L: Clone> Scheduler<L> {
         }
     }
 
-    fn queue_backlog(&mut self, slot: Slot) {
-        let entry = self.entry(slot);
-        let backlog = entry.state.backlog();
-        if !entry.has_large_backlog
-            && backlog >= SMALL_SIZE_MAX
-            && backlog >= self.backlog_per_log()
-        {
-            self.entry_mut(slot).has_large_backlog = true;
-            self.large_backlogs.push_back(slot);
-        }
-    }
-
     /// Records a batch that ends before `end`.
     pub(in crate::log) fn append(&mut self, slot: Slot, size: u64, end: Offset, now: Monotonic) {
         self.apply(slot, |it| it.append(size, end));
@@ -367,7 +366,7 @@ impl<L: Clone> Scheduler<L> {
         let entry = self.entry_mut(slot);
         let lead = entry.paced_until.since(now);
         let time = Duration::from_nanos(size * 1_000_000_000 / quiet_rate);
-        entry.paced_until = now + (lead + time).min(2 * QUIET_BURST_TIME);
+        entry.paced_until = now + (lead + time).min(QUIET_BURST_TIME + BUSY_TIME);
         let to = entry.state.ends().appended.bytes;
         self.arrived.push(Arrival {
             slot,
@@ -396,6 +395,7 @@ impl<L: Clone> Scheduler<L> {
             self.write_second_time();
         }
         self.admit(now, is_held);
+        self.admit_paced();
         self.record_load(now);
         let deadline = self.round.deadline().max(held_until);
         self.retry_at = if deadline > now {
@@ -413,10 +413,10 @@ impl<L: Clone> Scheduler<L> {
         let Totals {
             unacknowledged,
             waiting,
+            paced,
             ..
         } = self.totals;
-        let (size, since) =
-            std::mem::replace(&mut self.awaited, (unacknowledged.max(waiting), now));
+        let (size, since) = std::mem::replace(&mut self.awaited, (unacknowledged + paced, now));
         self.counts.wait_sum += size as f64 * now.since(since).as_secs_f64();
         let placed_size = unacknowledged.saturating_sub(waiting);
         let occupies_disk = self.writing_size + placed_size >= SMALL_SIZE_MAX;
@@ -427,7 +427,7 @@ impl<L: Clone> Scheduler<L> {
 
     /// Returns when to ask again without an event.
     pub(in crate::log) fn alarm(&self) -> Option<Alarm> {
-        let has_waiting = self.totals.waiting > 0;
+        let has_waiting = self.totals.waiting + self.totals.paced > 0;
         let at = match self.phase {
             Phase::Idle if !has_waiting => return None,
             Phase::Idle => self.retry_at,
@@ -447,10 +447,13 @@ impl<L: Clone> Scheduler<L> {
             return Some(order);
         }
         let slot = *self.write_queue.front()?;
-        let mut size_max = self.window();
-        if self.state(slot).passes_writes() {
-            size_max += PASSING_SIZE_MAX;
-        }
+        let size_max = if self.run == Some(slot) {
+            self.settings.window_max
+        } else if self.state(slot).passes_writes() {
+            self.window() + PASSING_SIZE_MAX
+        } else {
+            self.window()
+        };
         if self.writing_size >= size_max {
             return None;
         }
@@ -480,6 +483,7 @@ impl<L: Clone> Scheduler<L> {
     /// Records that a log cannot write. The round goes on without it, unless it awaits a write.
     pub(in crate::log) fn blocked(&mut self, slot: Slot, unflushed_max: u64) {
         self.apply(slot, |it| it.blocked(unflushed_max));
+        self.run = None;
         // The log returns to the write queue only with its next event.
         self.order_or_defer_sync(slot);
         self.queue_backlog(slot);
@@ -497,7 +501,9 @@ impl<L: Clone> Scheduler<L> {
             self.was_idle = true;
         }
         self.writing_size += size;
-        self.change(slot, |it| it.submit(size, end, unflushed_max));
+        self.apply(slot, |it| it.submit(size, end, unflushed_max));
+        self.extend_run(slot, size);
+        self.change(slot, |_| ());
     }
 
     /// Records that the write of a log's `bytes` has completed after `time`.
@@ -588,60 +594,6 @@ impl<L: Clone> Scheduler<L> {
         }
     }
 
-    /// Returns the backlog that makes second writes efficient, as far as the ring holds it.
-    fn backlog_per_log(&self) -> u64 {
-        let log_count = self.totals.backlog_logs.max(1) * self.settings.shard_count;
-        let cheap = self.settings.sizes.size_in(BACKLOG_TIME) / log_count;
-        let wanted = self.efficient_backlog().max(cheap.min(WRITE_SIZE_MAX / 2));
-        wanted.min(self.ring_share(self.totals.backlog_logs))
-    }
-
-    /// Returns the backlog that the ring holds for each of `log_count` logs.
-    fn ring_share(&self, log_count: u64) -> u64 {
-        self.settings.ring_size / RING_DIVISOR / log_count.max(1)
-    }
-
-    fn efficient_backlog(&self) -> u64 {
-        self.settings.sizes.break_even_size().max(BACKLOG_SIZE_MIN)
-    }
-
-    /// Returns by how much the backlogs exceed their efficient size.
-    fn excess(&self) -> u64 {
-        // The next round is likely to write the backlogs of the last one's logs for free.
-        let wanted = self.backlog_per_log() * (self.totals.backlog_logs + self.direct_count);
-        self.totals.backlog.saturating_sub(wanted)
-    }
-
-    fn excess_max(&self) -> u64 {
-        let excess_max = EXCESS_SIZE_MAX / self.settings.shard_count;
-        excess_max.min(self.ring_share(2))
-    }
-
-    /// Returns whether appends must wait for second writes.
-    fn is_lagging(&self) -> bool {
-        !self.large_backlogs.is_empty() && self.excess() > self.excess_max()
-    }
-
-    /// Orders the write of the oldest large backlog, if the excess is above `kept_size`.
-    fn write_large_backlog(&mut self, kept_size: u64) -> Option<Slot> {
-        while self.excess() > kept_size {
-            let slot = self.large_backlogs.pop_front()?;
-            self.entry_mut(slot).has_large_backlog = false;
-            if self.state(slot).backlog() >= self.backlog_per_log() {
-                self.change(slot, WriteState::write_backlog);
-                return Some(slot);
-            }
-        }
-        None
-    }
-
-    /// Writes one backlog at a time, so that commits find the disk's queue short.
-    fn write_second_time(&mut self) {
-        if self.write_queue.is_empty() && self.writing_size <= self.excess() / 2 {
-            self.write_large_backlog(0);
-        }
-    }
-
     pub(in crate::log) fn totals(&self) -> Totals {
         self.totals
     }
@@ -649,17 +601,6 @@ impl<L: Clone> Scheduler<L> {
     /// Returns whether it has had a round lately.
     pub(in crate::log) fn is_busy(&self, now: Monotonic) -> bool {
         self.round_number > 0 && now < self.began_at + ROUND_TIME_MAX
-    }
-
-    /// Returns the ring size that efficient second writes need, or 0 while the disk keeps up. With
-    /// a journal disk, releases write the backlogs before they are in excess, so their sum counts.
-    pub(in crate::log) fn wanted_ring_size(&self) -> u64 {
-        let is_crowded = self.settings.is_journal_free && self.totals.backlog > self.ring_share(2);
-        if self.is_lagging() || is_crowded {
-            self.efficient_backlog() * self.totals.backlog_logs * RING_DIVISOR
-        } else {
-            0
-        }
     }
 
     /// Returns the counts and resets them.

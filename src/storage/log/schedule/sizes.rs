@@ -1,8 +1,11 @@
 //! What the scheduler knows of a disk, and the sizes that follow from that.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ringlog_io::OPERATION_SIZE_MAX;
+
+use crate::log::segment::WRITE_SIZE_MAX;
 
 /// Fewer new bytes take the journal, because a segment write is padded to whole units of 4 KiB.
 /// A choice: less wastes bandwidth on padding, and more writes more bytes twice.
@@ -34,6 +37,22 @@ const OVERLAP_FLUSH_COUNT: u32 = 64;
 /// The write window holds what the disk writes in this time and in two of its round trips (design
 /// decision 21). A choice: more keeps the disk busier, but delays commits (row `quiet`).
 const WINDOW_TIME: Duration = Duration::from_millis(12);
+
+/// A disk seeks if its break-even size is at least this, so that even the largest write loses a
+/// third of its time. The threshold is a choice.
+const SEEKING_SIZE_MIN: u64 = WRITE_SIZE_MAX / 2;
+
+/// Kill-safe logs leave at least this many bytes in the device's cache before they flush it, and as
+/// many as take this many flushes. A choice: more saves flushes, but lengthens the next one that an
+/// acknowledgement waits for.
+const FLUSH_STEP_SIZES: RangeInclusive<u64> = 16 << 20..=1 << 30;
+const FLUSH_STEP_COUNT: u32 = 64;
+
+/// A shard checkpoints its logs after the least of these sizes, which bounds what recovery reads.
+/// Where checkpoints stall the disk, it waits for what the disk transfers in this time. That is
+/// half of what the default disk needs for the least size.
+const CHECKPOINT_SIZES: RangeInclusive<u64> = 256 << 20..=2 << 30;
+const CHECKPOINT_TIME: Duration = Duration::from_secs(1);
 
 /// What the configuration says about a disk.
 #[derive(Clone, Copy, Default, Debug)]
@@ -131,6 +150,31 @@ impl DiskSizes {
 
     pub(in crate::log) fn has_slow_flushes(&self) -> bool {
         self.flush_time >= SLOW_FLUSH_MIN
+    }
+
+    pub(super) fn seeks(&self) -> bool {
+        self.break_even_size() >= SEEKING_SIZE_MIN
+    }
+
+    /// Returns the default of `shard.flush.step.bytes`.
+    pub(in crate::log) fn flush_step_size(&self) -> u64 {
+        let size = self.size_in(FLUSH_STEP_COUNT * self.flush_time);
+        size.clamp(*FLUSH_STEP_SIZES.start(), *FLUSH_STEP_SIZES.end())
+    }
+
+    /// Returns how many logs' checkpoints take no longer than the flush that they can share.
+    pub(in crate::log) fn checkpoints_per_flush(&self) -> usize {
+        (self.flush_time.as_nanos() / self.operation_time.as_nanos().max(1)) as usize
+    }
+
+    /// Returns the bytes after which a shard checkpoints all its logs.
+    pub(in crate::log) fn checkpoint_size(&self) -> u64 {
+        let size_min = *CHECKPOINT_SIZES.start();
+        if self.has_slow_flushes() || self.seeks() {
+            (self.size_in(CHECKPOINT_TIME)).clamp(size_min, *CHECKPOINT_SIZES.end())
+        } else {
+            size_min
+        }
     }
 }
 

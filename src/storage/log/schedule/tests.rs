@@ -432,6 +432,52 @@ fn a_measurement_gets_an_idle_disk_and_only_quiet_logs_pass_it() {
 }
 
 #[test]
+fn only_a_kill_safe_log_on_a_disk_that_seeks_gets_a_run_beyond_the_window() {
+    const KILL_SAFE: usize = 3;
+    for (log, operation_us, write_count) in
+        [(KILL_SAFE, 1000, 16), (KILL_SAFE, 100, 5), (0, 1000, 5)]
+    {
+        let settings = Settings {
+            sizes: DiskSizes {
+                bandwidth: 1e9,
+                operation_time: Duration::from_micros(operation_us),
+                ..DiskSizes::default()
+            },
+            window_max: 64 << 20,
+            ..cloud_volume_settings()
+        };
+        let mut world = World::new(settings, 0);
+        world.is_journal_full = true;
+        world.step(Step::Append(log, 40 << 20));
+        assert_eq!(world.pending.len(), write_count, "{log} {operation_us}");
+    }
+}
+
+#[test]
+fn only_a_disk_that_checkpoints_stall_gets_fewer_of_them() {
+    const MIB: u64 = 1 << 20;
+    // The bandwidth in MiB/s, the microseconds of an operation and a flush, and the sizes in MiB.
+    for (bandwidth, operation, flush, checkpoint, step) in [
+        (125, 333, 0, 256, 16),
+        (125, 333, 2000, 256, 16),
+        (3000, 3, 0, 256, 16),
+        (3000, 2, 2000, 2048, 384),
+        (500, 12, 2000, 500, 64),
+        (1000, 1000, 0, 1000, 16),
+    ] {
+        let sizes = DiskSizes {
+            bandwidth: (bandwidth * MIB) as f64,
+            operation_time: Duration::from_micros(operation),
+            flush_time: Duration::from_micros(flush),
+            ..DiskSizes::default()
+        };
+        let found = [sizes.checkpoint_size(), sizes.flush_step_size()];
+        let rounded = found.map(|it| (it + MIB / 2) / MIB);
+        assert_eq!(rounded, [checkpoint, step], "{sizes:?}");
+    }
+}
+
+#[test]
 fn a_stalled_shard_holds_the_others_back_for_one_round_only() {
     let mut world = cloud_volume();
     let run_others = |world: &mut World| {

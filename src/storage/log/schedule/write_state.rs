@@ -77,14 +77,17 @@ enum SyncPhase {
 /// What logs add to the figures of their shard. Sizes are in bytes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(in crate::log) struct Totals {
-    /// Not placed yet.
+    /// Not placed yet, of power-safe logs.
     pub(super) waiting: u64,
     pub(super) waiting_logs: u64,
+    /// Not placed yet, of kill-safe logs.
+    pub(super) paced: u64,
     /// Of power-safe logs.
     pub(super) unacknowledged: u64,
     /// Acknowledged from the journal, and not yet on their way to the segments.
     pub(super) backlog: u64,
     pub(super) backlog_logs: u64,
+    pub(super) kill_safe_backlog_logs: u64,
     /// The round waits for their writes, and for their acknowledgements.
     pub(super) writing_logs: u64,
     pub(super) unsettled_logs: u64,
@@ -98,9 +101,12 @@ impl Totals {
     pub(super) fn replace(&mut self, old: Totals, new: Totals) {
         self.waiting = self.waiting + new.waiting - old.waiting;
         self.waiting_logs = self.waiting_logs + new.waiting_logs - old.waiting_logs;
+        self.paced = self.paced + new.paced - old.paced;
         self.unacknowledged = self.unacknowledged + new.unacknowledged - old.unacknowledged;
         self.backlog = self.backlog + new.backlog - old.backlog;
         self.backlog_logs = self.backlog_logs + new.backlog_logs - old.backlog_logs;
+        self.kill_safe_backlog_logs =
+            self.kill_safe_backlog_logs + new.kill_safe_backlog_logs - old.kill_safe_backlog_logs;
         self.writing_logs = self.writing_logs + new.writing_logs - old.writing_logs;
         self.unsettled_logs = self.unsettled_logs + new.unsettled_logs - old.unsettled_logs;
         self.unwritten = self.unwritten + new.unwritten - old.unwritten;
@@ -247,7 +253,8 @@ impl WriteState {
     pub(super) fn totals(&self) -> Totals {
         let appended = self.appended.bytes;
         let written = self.written.bytes;
-        let waiting = appended - self.placed;
+        let unplaced = appended - self.placed;
+        let waiting = if self.is_power_safe() { unplaced } else { 0 };
         let unacknowledged = if self.is_power_safe() {
             appended - self.acknowledged()
         } else {
@@ -256,17 +263,20 @@ impl WriteState {
         let is_writing = written < self.awaited.min(self.due)
             || written + WRITE_UNIT as u64 <= self.awaited.min(self.wanted);
         let due = self.due.max(self.submitted);
+        // A second write leaves the last unit, so its log still counts.
+        let has_backlog = self.acknowledged().min(self.placed) > due;
         Totals {
             waiting,
             waiting_logs: u64::from(waiting > 0),
+            paced: unplaced - waiting,
             unacknowledged,
             backlog: self.backlog(),
-            // A second write leaves the last unit, so its log still counts.
-            backlog_logs: u64::from(self.acknowledged().min(self.placed) > due),
+            backlog_logs: u64::from(has_backlog),
+            kill_safe_backlog_logs: u64::from(has_backlog && !self.is_power_safe()),
             writing_logs: u64::from(is_writing),
             unsettled_logs: u64::from(self.is_in_round()),
             unwritten: appended - self.kill_safe.prefix.bytes,
-            due: waiting + due - written,
+            due: unplaced + due - written,
         }
     }
 
@@ -287,7 +297,8 @@ impl WriteState {
     }
 
     pub(in crate::log) fn set_guarantee(&mut self, guarantee: Safety) {
-        if guarantee == Safety::PowerLoss && !self.is_power_safe() {
+        // The queue in which a batch waits depends on the guarantee, so none may wait any more.
+        if guarantee != self.guarantee {
             self.demand_sync(self.appended.bytes);
         }
         self.guarantee = guarantee;

@@ -1,11 +1,14 @@
 //! The task that asks the scheduler of a log directory for orders, and carries them out.
 
+use std::rc::Weak;
+
 use futures_lite::future::or;
 use ringlog_protocol::types::Monotonic;
 
 use super::{committer, placing, writer};
 use crate::log::LogDirectory;
 use crate::log::flusher::measure::measure_again;
+use crate::log::log::LogInner;
 use crate::log::schedule::{Alarm, Order};
 use crate::log::shared_disk::SAMPLE_TIME;
 
@@ -26,9 +29,7 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
                 reactor.spawn(measuring).detach();
             }
         }
-        while !directory.has_failed()
-            && let Some((log, order)) = scheduling.schedule(|it| it.next(now))
-        {
+        while let Some((log, order)) = next_order(&directory, now) {
             let log = log.upgrade().expect("a dropped log leaves its scheduler");
             match order {
                 Order::Journal(bytes) => writer::journal(&log, bytes, placing::journal),
@@ -57,4 +58,15 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
         }
     }
     scheduling.schedule(|it| it.close(reactor.now()));
+}
+
+fn next_order(directory: &LogDirectory, now: Monotonic) -> Option<(Weak<LogInner>, Order)> {
+    if directory.has_failed() {
+        return None;
+    }
+    let awaits_space = directory.journal().is_some_and(|it| it.awaits_space());
+    directory.scheduling().schedule(|scheduler| {
+        scheduler.set_awaits_ring_space(awaits_space);
+        scheduler.next(now)
+    })
 }

@@ -280,7 +280,8 @@ fn completed(log: &Rc<LogInner>, write: &Write) {
     directory.tail_budget().remove_unwritten(size);
     directory.checkpoints().written(log, size, written.bytes);
     if !log.flushes_before_ack() {
-        directory.flusher().add_cached(size as usize);
+        let step_size = directory.scheduling().scheduler().sizes().flush_step_size();
+        directory.flusher().add_cached(size, step_size);
     }
     for charge in charges {
         directory.tail_budget().batch_written(log, charge);

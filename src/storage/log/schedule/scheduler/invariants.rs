@@ -15,6 +15,10 @@ impl<L: Clone> Scheduler<L> {
             "unplaced bytes are in a queue"
         );
         assert!(
+            self.totals.paced == 0 || !self.arrived.is_empty() || !self.paced.is_empty(),
+            "paced bytes are in a queue"
+        );
+        assert!(
             self.deferred_syncs.is_empty() || self.phase.defers_syncs(),
             "syncs are deferred only until the round is written"
         );

@@ -61,7 +61,7 @@ impl<L: Clone> Scheduler<L> {
     /// Places the new batches and the waiting ones, as far as the load allows. While a measurement
     /// holds the disk, only quiet logs pass.
     pub(super) fn admit(&mut self, now: Monotonic, is_held: bool) {
-        let is_paced = self.settings.paces_kill_safe_logs && self.is_lagging();
+        let is_paced = self.is_paced();
         let mut arrived = std::mem::take(&mut self.arrived);
         arrived.retain(|arrival| {
             let is_placed = self.place_regardless_of_load(arrival, is_paced);
@@ -76,7 +76,11 @@ impl<L: Clone> Scheduler<L> {
             placement = self.start_round(now);
         }
         for arrival in arrived.drain(..) {
-            self.enqueue(arrival, placement);
+            if self.state(arrival.slot).is_power_safe() {
+                self.enqueue(arrival, placement);
+            } else {
+                self.pace(arrival);
+            }
         }
         // The vector keeps its capacity.
         self.arrived = arrived;
@@ -146,11 +150,10 @@ impl<L: Clone> Scheduler<L> {
         }
     }
 
-    /// Returns whether the disk gets only second writes of the waiting bytes: all are kill-safe, or
-    /// they are small and the journal is on another disk.
+    /// Returns whether the disk gets only second writes of the waiting bytes, because they are
+    /// small and the journal is on another disk.
     fn gains_nothing_from_round(&self) -> bool {
-        self.totals.unacknowledged == 0
-            || (self.settings.is_journal_free && !self.has_large_writes())
+        self.settings.is_journal_free && !self.has_large_writes()
     }
 
     /// Returns whether one commit acknowledges the load sooner than a round, because the load is
@@ -217,32 +220,32 @@ impl<L: Clone> Scheduler<L> {
     fn enqueue(&mut self, arrival: Arrival, placement: Placement) {
         let slot = arrival.slot;
         let Range { start, end } = arrival.bytes;
-        let size = end - start;
-        let state = self.state(slot);
-        let is_power_safe = state.is_power_safe();
-        let may_pass = placement == Placement::Wait
-            && arrival.is_quiet
-            && end.saturating_sub(state.placed()) < EFFICIENT_SIZE_MIN
-            && self.passed_size < OPERATION_SIZE_MAX;
-        let is_written_now = placement == Placement::AtOnce && size >= EFFICIENT_SIZE_MIN;
-        if is_power_safe && state.is_hurried_after(end - 1) && !is_written_now {
+        let is_written_now = placement == Placement::AtOnce && end - start >= EFFICIENT_SIZE_MIN;
+        if self.state(slot).is_hurried_after(end - 1) && !is_written_now {
             self.orders.push_back((slot, Order::Cache(start..end)));
         }
+        if placement != Placement::Wait || !self.pass_if_quiet(&arrival) {
+            self.waiting.push_back(arrival);
+        }
+    }
+
+    /// Gives a quiet log's batch to the journal ahead of the queue. Returns whether it has.
+    pub(super) fn pass_if_quiet(&mut self, arrival: &Arrival) -> bool {
+        let Range { start, end } = arrival.bytes;
+        let may_pass = arrival.is_quiet
+            && end.saturating_sub(self.state(arrival.slot).placed()) < EFFICIENT_SIZE_MIN
+            && self.passed_size < OPERATION_SIZE_MAX;
         if may_pass {
-            self.passed_size += size;
-            self.journal(slot, end);
-            return;
+            self.passed_size += end - start;
+            self.journal(arrival.slot, end);
         }
-        if !is_power_safe {
-            self.counts.paced_size += size;
-        }
-        self.waiting.push_back(arrival);
+        may_pass
     }
 
     /// Takes the waiting batches in the order of their arrival. A round of large writes leaves half
     /// of the bytes in flight to keep the disk busy during its syncs.
     fn take(&mut self, placement: Placement) -> Taken {
-        let half = u64::max(self.totals.unacknowledged, self.totals.waiting).div_ceil(2);
+        let half = self.totals.unacknowledged.div_ceil(2);
         let mut slots = Vec::new();
         let mut size = 0;
         while placement != Placement::Round
@@ -270,6 +273,7 @@ impl<L: Clone> Scheduler<L> {
     fn plan(&mut self, placement: Placement) {
         let Taken { mut slots, size } = self.take(placement);
         self.passed_size = 0;
+        self.paced_credit = size.min(self.totals.paced);
         let was_lagging = self.is_lagging();
         if placement != Placement::Journal {
             slots.sort_by_cached_key(|it| Reverse(self.entry(*it).unsubmitted_size()));
@@ -293,7 +297,6 @@ impl<L: Clone> Scheduler<L> {
             let new_size = end - entry.state.placed();
             let direct_cost = cost.with_segment_write(new_size, entry.unsubmitted_size());
             let is_direct = placement != Placement::Journal
-                && entry.state.is_power_safe()
                 && new_size >= new_size_min
                 && (new_size >= direct_size
                     || direct_cost.is_bandwidth_bound(&self.settings.sizes));
@@ -320,7 +323,7 @@ impl<L: Clone> Scheduler<L> {
     }
 
     /// Orders a log's unplaced bytes before `end` into the journal.
-    fn journal(&mut self, slot: Slot, end: u64) {
+    pub(super) fn journal(&mut self, slot: Slot, end: u64) {
         let start = self.state(slot).placed();
         if start < end {
             self.apply(slot, |it| it.place(end));

@@ -9,4 +9,5 @@ mod folder;
 mod model;
 mod moves;
 mod pacing;
+mod releases;
 mod shares;

@@ -233,10 +233,11 @@ fn a_keyed_load_fills_a_cloud_volume_and_follows_its_limits() {
     };
     let percents = on_disk(halved, Journals::default(), async move |rig| {
         rig.produce(KEYED).await;
-        let mut percents = vec![rig.percent(halved, 3000..4500).await];
+        // A round is 8 % of a second, so shorter spans would be too coarse.
+        let mut percents = vec![rig.percent(halved, 2000..5000).await];
         for limits in [GP3, halved] {
             rig.limit(DIRECTORY, limits);
-            percents.push(rig.percent(limits, 500..1500).await);
+            percents.push(rig.percent(limits, 500..3500).await);
         }
         percents
     });
@@ -320,6 +321,20 @@ fn a_drive_that_seeks_gets_large_writes() {
     assert!(percent >= 20, "{percent} %");
 }
 
+#[test]
+fn kill_safe_logs_rarely_flush_a_drive_that_stalls() {
+    let load = Load {
+        is_power_safe: false,
+        ..KEYED_8
+    };
+    let percent = on_disk(SATA, Journals::default(), async move |rig| {
+        rig.produce(load).await;
+        // This has a round of checkpoints.
+        rig.percent(SATA.limits, 3000..8000).await
+    });
+    assert!(percent >= 88, "{percent} %");
+}
+
 const SLOW_WRITE_TIME: Duration = Duration::from_millis(300);
 
 /// Returns the median wait for a batch of `size` bytes every 5 ms, once writes have become slow.
@@ -375,10 +390,16 @@ fn a_fixed_route_has_no_rounds_and_writes_a_keyed_load_twice() {
 }
 
 /// Returns the busy logs' percentage of the bandwidth, and a quiet log's waits in milliseconds.
-fn quiet_beside_eight_producers(journals: Journals) -> (u64, Vec<u128>) {
-    on_disk(GP3, journals, async |rig| {
-        let quiet = rig.open(KEYED_8.log_count, true).await;
-        rig.produce(KEYED_8).await;
+fn quiet_beside_eight_producers(journals: Journals, is_power_safe: bool) -> (u64, Vec<u128>) {
+    on_disk(GP3, journals, async move |rig| {
+        let quiet = rig.open(KEYED_8.log_count, is_power_safe).await;
+        let load = Load {
+            is_power_safe,
+            ..KEYED_8
+        };
+        rig.produce(load).await;
+        // The first batch links the log to the journal.
+        append_sized(&rig.reactor, &quiet, 1000);
         rig.reactor.sleep(Duration::from_millis(1500)).await;
         let asking = async {
             let mut waits = Vec::new();
@@ -399,16 +420,23 @@ fn quiet_beside_eight_producers(journals: Journals) -> (u64, Vec<u128>) {
 
 #[test]
 fn a_quiet_log_passes_the_rounds_of_eight_producers() {
-    let (percent, waits) = quiet_beside_eight_producers(Journals::default());
+    let (percent, waits) = quiet_beside_eight_producers(Journals::default(), true);
     assert!(percent >= 90, "{percent} %");
     assert!(waits.iter().all(|it| *it <= 40), "{waits:?}");
+}
+
+#[test]
+fn a_quiet_kill_safe_log_does_not_wait_for_eight_paced_producers() {
+    let (percent, waits) = quiet_beside_eight_producers(Journals::default(), false);
+    assert!(percent >= 90, "{percent} %");
+    assert!(waits.iter().all(|it| *it == 0), "{waits:?}");
 }
 
 #[test]
 fn eight_producers_leave_no_queue_on_a_journal_disk() {
     let mut journals = Journals::default();
     journals.parent = Some(FOLDER_PARENT.into());
-    let (percent, waits) = quiet_beside_eight_producers(journals);
+    let (percent, waits) = quiet_beside_eight_producers(journals, true);
     assert!(percent >= 90, "{percent} %");
     assert!(waits.iter().all(|it| *it <= 20), "{waits:?}");
 }
