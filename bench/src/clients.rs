@@ -23,6 +23,9 @@ pub(crate) const THREAD_NAME: &str = "client";
 const API_TIMEOUT: Duration = Duration::from_secs(30);
 /// Small enough to be created within [`API_TIMEOUT`].
 const IDLE_TOPIC_PARTITIONS: usize = 100;
+/// A broker that leads none of a new topic's partitions may not know the topic yet.
+const DESCRIBE_ATTEMPT_COUNT_MAX: usize = 50;
+const DESCRIBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Starts `count` client threads. They are not pinned: on a small machine they share the cores with
 /// an embedded broker, and the kernel places them best.
@@ -100,30 +103,54 @@ pub(crate) fn idle_topics(prefix: &str, partition_count: usize) -> Vec<(String, 
         .collect()
 }
 
+/// What the brokers have made of a new topic.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CreatedTopic {
+    pub(crate) replication_factor: u16,
+    /// `None` if the topic's settings cannot be read, or do not show it.
+    mode: Option<AckClass>,
+    requested_mode: Option<AckClass>,
+}
+
+impl CreatedTopic {
+    pub(crate) fn mode_name(self) -> Option<&'static str> {
+        self.mode.map(AckClass::name)
+    }
+
+    /// Returns a warning unless the topic is known to have the requested mode.
+    pub(crate) fn warning(self) -> Option<String> {
+        let requested = self.requested_mode.filter(|it| Some(*it) != self.mode)?;
+        let requested = requested.name();
+        Some(match self.mode_name() {
+            Some(mode) => format!("the broker's settings made the topic {mode}, not {requested}"),
+            None => format!("the broker does not report whether the topic is {requested}"),
+        })
+    }
+}
+
 /// As [`create_topic_with`], with the broker's defaults for all but the durability mode.
 pub(crate) fn create_topic(
     properties: &ClientProperties,
     name: &str,
     partition_count: usize,
     class: Option<AckClass>,
-) -> Result<()> {
+) -> Result<CreatedTopic> {
     create_topic_with(
         properties,
         name,
         partition_count,
         &TopicArgs::of_class(class),
     )
-    .map(drop)
 }
 
 /// Creates the topic of a run and waits until its leaders accept requests. If that fails, deletes
-/// the topic again. Returns the replication factor.
+/// the topic again.
 pub(crate) fn create_topic_with(
     properties: &ClientProperties,
     name: &str,
     partition_count: usize,
     args: &TopicArgs,
-) -> Result<u16> {
+) -> Result<CreatedTopic> {
     let (properties, name, args) = (properties.clone(), name.to_owned(), args.clone());
     let partition_count = i32::try_from(partition_count).context("--partitions is too large")?;
     run(move |reactor| {
@@ -143,9 +170,33 @@ pub(crate) fn create_topic_with(
             if ready.is_err() {
                 warn_if_failed(delete(&client, &name).await);
             }
-            ready.with_context(|| format!("cannot prepare topic `{name}`"))
+            let ready = ready.with_context(|| format!("cannot prepare topic `{name}`"));
+            Ok(CreatedTopic {
+                replication_factor: ready?,
+                mode: describe_mode(&client, &name).await,
+                requested_mode: args.mode(),
+            })
         }
     })
+}
+
+/// Reads the durability mode from a topic's settings. Kafka has only `flush.messages`.
+async fn describe_mode(client: &Client, topic: &str) -> Option<AckClass> {
+    let (admin, target) = (Admin::new(client), ConfigTarget::Topic(topic.to_owned()));
+    for _ in 0..DESCRIBE_ATTEMPT_COUNT_MAX {
+        let entries = match admin.describe_configs(&target, None).await {
+            Err(it) if it.kafka_code() == Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+                client.reactor().sleep(DESCRIBE_INTERVAL).await;
+                continue;
+            }
+            described => described.ok()?,
+        };
+        let value = |key: &str| entries.iter().find(|it| it.name == key)?.value.as_deref();
+        let is_set = value("flush.before.ack").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        let flushes = is_set || value("flush.messages")? == "1";
+        return Some(if flushes { AckClass::P } else { AckClass::K });
+    }
+    None
 }
 
 /// Waits until every leader responds to ListOffsets. Metadata can name a leader before it is ready,
@@ -186,7 +237,7 @@ async fn create(
             .into_iter()
             .try_for_each(|topic| topic.result.map(drop))
     };
-    let class = args.class;
+    let class = args.class();
     let own = class.map(|class| ("flush.before.ack", class.flushes_before_ack()));
     match create_with(own).await {
         Err(error)

@@ -3,6 +3,7 @@
 pub(crate) mod ignored;
 pub(crate) mod measuring;
 pub(crate) mod quantity;
+pub(crate) mod rate;
 pub(crate) mod read_back;
 pub(crate) mod replay;
 pub(crate) mod shape;
@@ -23,6 +24,7 @@ use ringlog_node_cli::{
 use ringlog_protocol::batch::Codec;
 
 use crate::options::measuring::{BaselineArgs, DiskArgs};
+use crate::options::rate::Rate;
 use crate::options::shape::ShapeFile;
 use crate::options::topic::TopicArgs;
 use crate::options::workload::WorkloadFile;
@@ -175,10 +177,14 @@ pub(crate) struct ProduceCommand {
 pub(crate) struct EndToEndCommand {
     #[command(flatten)]
     pub(crate) run: ProduceArgs,
-    /// Number of members of the consumer group. Set group.protocol and other consumer properties
+    /// Number of members of each consumer group. Set group.protocol and other consumer properties
     /// with -X [default: derived like --producers]
     #[arg(long, value_name = "N", value_parser = client_count)]
     pub(crate) consumers: Option<usize>,
+    /// Number of consumer groups, each of which reads every record [default: 1]
+    #[arg(long, value_name = "N", value_parser = client_count)]
+    #[arg(conflicts_with_all = ["shape", "scale"])]
+    pub(crate) groups: Option<usize>,
     /// Pause the consumers after the warm-up until they lag by this many bytes. --seconds then
     /// counts from when they have caught up
     #[arg(long, value_name = "BYTES", value_parser = quantity::parse::<u64>)]
@@ -190,7 +196,7 @@ pub(crate) struct EndToEndCommand {
     pub(crate) workload: Option<PathBuf>,
 }
 
-const WORKLOAD_CONFLICTS: [&str; 12] = [
+const WORKLOAD_CONFLICTS: [&str; 13] = [
     "shape",
     "scale",
     "partitions",
@@ -198,6 +204,7 @@ const WORKLOAD_CONFLICTS: [&str; 12] = [
     "producers",
     "find_producers",
     "consumers",
+    "groups",
     "keys",
     "spread",
     "payload_file",
@@ -350,10 +357,10 @@ pub(crate) struct ProduceArgs {
     /// Ringlog gets 8 partitions per shard, and half of its free space as --max-bytes
     #[arg(long, conflicts_with_all = ["rate", "records", "baseline"])]
     pub(crate) find_producers: bool,
-    /// Total records per second, on a fixed schedule; latency is then measured from each record's
-    /// scheduled time [default: full speed]
-    #[arg(long, value_name = "RECORDS", value_parser = quantity::positive::<u64>)]
-    pub(crate) rate: Option<u64>,
+    /// Total records per second, or bytes such as 20MB/s, on a fixed schedule; latency is then
+    /// measured from each record's scheduled time [default: full speed]
+    #[arg(long, value_parser = Rate::parse)]
+    pub(crate) rate: Option<Rate>,
     /// Produce in transactions, and commit each this long after its first record: milliseconds, or
     /// a duration such as 1s
     #[arg(long, value_name = "TIME", value_parser = parse_milliseconds)]
@@ -412,12 +419,20 @@ pub(crate) struct ProduceArgs {
     /// In bytes; 0 is no backlog.
     #[arg(skip)]
     pub(crate) backlog_size: Option<u64>,
+    /// The value of `--groups`.
+    #[arg(skip)]
+    pub(crate) groups: Option<usize>,
 }
 
 impl ProduceArgs {
     pub(crate) fn seconds(&self) -> f64 {
         let recorded = self.load.shape.as_ref().map(|it| it.shape.length_s());
         self.seconds.or(recorded).unwrap_or(10.0)
+    }
+
+    /// Returns `None` at full speed.
+    pub(crate) fn records_per_s(&self) -> Option<u64> {
+        self.rate.map(|it| it.records_per_s(self.record_size))
     }
 
     /// Returns the same load as a short run that keeps nothing and takes no extra measurements.
@@ -463,7 +478,8 @@ impl ProduceArgs {
 
     /// Returns the number of consumer groups on each topic, if the run has consumers.
     pub(crate) fn group_count(&self) -> usize {
-        self.workload.as_ref().map_or(1, |it| it.group_count)
+        let of_workload = self.workload.as_ref().map(|it| it.group_count);
+        of_workload.or(self.groups).unwrap_or(1)
     }
 
     pub(crate) fn has_backlog(&self) -> bool {

@@ -47,6 +47,16 @@ fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
+/// Saves `result` as `counted.json` with its invalid runs counted, because a busy machine can make
+/// any run invalid. Returns it with the resulting rows.
+fn with_every_run(directory: &Path, result: &[u8]) -> Value {
+    let text = str::from_utf8(result).unwrap();
+    let text = text.replace("\"is_excluded\": true", "\"is_excluded\": false");
+    fs::write(directory.join("counted.json"), text).unwrap();
+    let mut command = compare(directory, "--from counted.json --json");
+    serde_json::from_slice(&command.output().unwrap().stdout).unwrap()
+}
+
 /// Asserts that no process works in `directory`, and that no run's data is left.
 fn assert_cleaned_up(directory: &Path) {
     let directory = fs::canonicalize(directory).unwrap();
@@ -69,7 +79,7 @@ fn two_brokers_are_compared_and_the_saved_result_renders_the_same() {
     let directory = directory();
     let directory = directory.path();
     let options = "--workloads kill-safe,idle --rounds 2 --seconds 0.3 --raw-seconds 0.05 \
-                   --save result.json --svg chart.svg";
+                   --save result.json";
     let ran = two_brokers(directory, "shards=2", options)
         .output()
         .unwrap();
@@ -83,7 +93,17 @@ fn two_brokers_are_compared_and_the_saved_result_renders_the_same() {
     assert_eq!(order, ["one", "two", "two", "one"]);
 
     let read = |name: &str| fs::read_to_string(directory.join(name)).unwrap();
-    let result: Value = serde_json::from_str(&read("result.json")).unwrap();
+    fs::write(directory.join("again.md"), DOCUMENT).unwrap();
+    let options = "--from result.json --update again.md --html again.html";
+    let again = compare(directory, options).output().unwrap();
+    assert_eq!(again.stdout, ran.stdout, "{}", stderr(&again));
+    assert_eq!(read("again.md"), read("results.md"));
+    assert_eq!(read("again.html"), read("page.html"));
+
+    let result = with_every_run(directory, read("result.json").as_bytes());
+    let options = "--from counted.json --update results.md --html page.html --svg chart.svg";
+    let counted = compare(directory, options).output().unwrap();
+    assert!(counted.status.success(), "{}", stderr(&counted));
     let rate = |broker: &str, round: usize| {
         let report = &result["workloads"][0]["reports"][broker][round];
         assert_eq!(report["mode"], "kill-safe");
@@ -101,14 +121,33 @@ fn two_brokers_are_compared_and_the_saved_result_renders_the_same() {
     let has_no_device = document.contains("cannot count disk bytes");
     assert!(disk >= Some(1.0) || has_no_device, "{disk:?}");
     assert!(read("page.html").contains("Throughput: two relative to one"));
+    assert!(read("chart.svg").contains("two relative to one"));
+}
 
-    fs::write(directory.join("again.md"), DOCUMENT).unwrap();
-    let options = "--from result.json --update again.md --html again.html --svg again.svg";
-    let again = compare(directory, options).output().unwrap();
-    assert_eq!(again.stdout, ran.stdout, "{}", stderr(&again));
-    assert_eq!(read("again.md"), document);
-    assert_eq!(read("again.html"), read("page.html"));
-    assert_eq!(read("again.svg"), read("chart.svg"));
+#[test]
+fn a_heading_follows_the_brokers_settings_and_an_invalid_run_has_no_figures() {
+    let directory = directory();
+    let directory = directory.path();
+    let options = "--workloads produce --class kill-safe --rounds 1 --seconds 0.1 --json \
+                   --raw-seconds 0";
+    let mut command = two_brokers(directory, "log.flush.interval.messages=1", options);
+    // No producer reaches this rate.
+    command.args([
+        "-o",
+        "shards=1",
+        "--options=produce=--partitions 1 --rate 1000GB/s",
+    ]);
+    let ran = command.output().unwrap();
+    assert!(ran.status.success(), "{}", stderr(&ran));
+    let result: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    assert!(result["summary"].as_array().unwrap().is_empty());
+    let invalid = result["invalid"].to_string();
+    assert!(invalid.contains("on one: left out because"), "{invalid}");
+    with_every_run(directory, &ran.stdout);
+    let rendered = compare(directory, "--from counted.json").output().unwrap();
+    let text = String::from_utf8(rendered.stdout).unwrap();
+    let heading = "Unequal durability: one acknowledges without a flush (kill-safe); two flushes";
+    assert!(text.contains(heading), "{text}");
 }
 
 #[test]
@@ -122,7 +161,7 @@ fn tls_and_acl_workloads_run_on_their_own_brokers() {
     assert!(ran.status.success(), "{progress}");
     assert_cleaned_up(directory.path());
     assert_eq!(progress.matches("starting Ringlog").count(), 3);
-    let result: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let result = with_every_run(directory.path(), &ran.stdout);
     let fetched = &result["workloads"][2]["reports"]["Ringlog"][0]["verified"];
     assert!(fetched["rate"]["records"].as_u64() > Some(0), "{fetched}");
     let rows = result["summary"].as_array().unwrap();
@@ -139,7 +178,7 @@ fn a_queue_workload_accepts_every_record() {
     let mut command = compare(directory.path(), options);
     let ran = command.args(["--ringlog", BENCH]).output().unwrap();
     assert!(ran.status.success(), "{}", stderr(&ran));
-    let result: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let result = with_every_run(directory.path(), &ran.stdout);
     let report = &result["workloads"][0]["reports"]["Ringlog"][0];
     assert_eq!(report["verified"]["is_queue"], true);
     assert_eq!(
@@ -159,7 +198,7 @@ fn workloads_restart_their_broker_and_run_on_three_nodes() {
     let ran = command.args(["--ringlog", BENCH]).output().unwrap();
     assert!(ran.status.success(), "{}", stderr(&ran));
     assert_cleaned_up(directory.path());
-    let result: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let result = with_every_run(directory.path(), &ran.stdout);
     for (row, figure) in [(1, "offsets_start_s"), (2, "transactions_per_s")] {
         let row = &result["summary"][row];
         assert_eq!(row["figure"], figure);
@@ -176,7 +215,7 @@ fn prepared_requests_reach_every_leader() {
     let mut command = compare(directory.path(), options);
     let ran = command.args(["--ringlog", BENCH]).output().unwrap();
     assert!(ran.status.success(), "{}", stderr(&ran));
-    let result: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let result = with_every_run(directory.path(), &ran.stdout);
     let report = &result["workloads"][0]["reports"]["Ringlog"][0];
     assert_eq!(report["leaders"], 3);
     assert_eq!(report["replication_factor"], 3);

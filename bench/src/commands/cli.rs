@@ -19,7 +19,7 @@ use crate::options::{ConsumeArgs, EndToEndCommand, LatencyArgs, ProduceCommand};
 /// limits of this machine
 #[derive(Parser, Debug)]
 #[command(name = "bench", version, max_term_width = 100)]
-#[command(after_help = "Rates, sizes and record counts take suffixes: 10k, 1.5M, 64Ki, 2GiB.")]
+#[command(after_help = "Rates, sizes and record counts take suffixes: 10k, 1.5M, 64Ki, 20MB/s.")]
 #[command(mut_subcommands = help::arrange)]
 pub(crate) struct Cli {
     #[command(subcommand)]
@@ -33,7 +33,7 @@ pub(crate) enum Command {
     /// Run producers and a consumer group together, and report both rates, end-to-end latency and
     /// lag
     E2e(Box<EndToEndCommand>),
-    /// Find the highest rate, or scale of a --shape, that keeps p99 latency under a bound
+    /// Find the highest rate or scale of a --shape, or the headroom of a --rate, under a p99 bound
     Sweep(Box<SweepArgs>),
     /// Read and verify the records that `produce --keep` wrote
     Consume(ConsumeArgs),
@@ -152,11 +152,19 @@ mod tests {
             "bench produce --rate 10k --records 1M --max-bytes 2GiB --record-size 1Ki --keys 1k",
             "bench e2e --workload w --rate 1k --baseline a --baseline b --tolerance 5% --flame f",
             "bench sweep --min-rate 1k --max-rate 1.5M --compressibility 0.5",
+            "bench sweep --rate 200MB/s --groups 3 --class power-safe,kill-safe --max-rate 1GB/s",
+            "bench e2e --rate 20MB/s --groups 3",
+            "bench client java -b h:1 --rate 20MB/s",
+            "bench groups -b h:1 compaction --rate 20MB/s",
             "bench e2e --steady --counts --seconds 3d --producers 1k",
             "bench latency --class K -o a=b -o c=d",
         ] {
             parse(good).unwrap_or_else(|error| panic!("{good}: {error}"));
         }
+    }
+
+    #[test]
+    fn bad_and_contradicting_options_are_rejected() {
         for bad in [
             "bench produce --record-size 27",
             "bench produce --acks 2",
@@ -179,7 +187,11 @@ mod tests {
             "bench produce --tolerance 5",
             "bench sweep --p99-ms 0",
             "bench sweep --record-size 100,5",
-            "bench sweep --rate 10",
+            "bench produce --class power-safe,kill-safe",
+            "bench produce --class power-safe --class kill-safe",
+            "bench produce --groups 3",
+            "bench e2e --workload w --groups 3",
+            "bench client java -b h:1",
             "bench consume",
             "bench consume --topic t",
             "bench consume --bootstrap-server h:1",
@@ -191,7 +203,7 @@ mod tests {
             "bench produce --broker-dir .",
             "bench produce --seconds -3",
         ] {
-            parse(bad).expect_err(bad);
+            Cli::try_parse_from(bad.split(' ')).expect_err(bad);
         }
     }
 }

@@ -11,7 +11,10 @@ const SERVER: Brief = (
     "Use this cluster instead of starting a broker",
 );
 const ACKS: Brief = ("acks", "[default: all]");
-const RATE: Brief = ("rate", "Records per second [default: full speed]");
+const RATE: Brief = (
+    "rate",
+    "Records per second, or 20MB/s [default: full speed]",
+);
 const SECONDS: Brief = ("seconds", "Length of the measurement [default: 10]");
 const PARTITIONS: Brief = ("partitions", "Number of partitions [default: 8 per core]");
 const RECORD_SIZE: Brief = ("record-size", "Size of each value");
@@ -75,17 +78,20 @@ const SUMMARIES: [Summary; 11] = [
         main: &[
             SERVER,
             ("p99-ms", "The bound for p99 latency"),
+            ("rate", "Find the headroom of this load, such as 200MB/s"),
             ("partitions", "Numbers of partitions, separated by commas"),
             ("record-size", "Value sizes, separated by commas"),
-            ("producers", "Numbers of producers"),
-            ("consumers", "Add a group, and bound the end-to-end latency"),
+            ("groups", "Add groups, and bound the end-to-end latency"),
             ("seconds", "Length of each step"),
             SHAPE,
             BROKERS,
             DIR,
             HTML,
         ],
-        examples: ["--p99-ms 50 --partitions 1,16", "--shape load.json"],
+        examples: [
+            "--rate 200MB/s --brokers 3 --groups 3 --class power-safe,kill-safe",
+            "--p99-ms 50 --partitions 1,16",
+        ],
     },
     Summary {
         command: "consume",
@@ -141,12 +147,12 @@ const SUMMARIES: [Summary; 11] = [
                 "workloads",
                 "Workloads to run, separated by commas, or `all`",
             ),
+            ("class", "Their modes"),
             SHAPE,
             ("rounds", "Runs of each workload on each broker"),
             ("seconds", "Length of each run"),
             DIR,
-            ("save", "Write the result as JSON"),
-            ("from", "Render a saved result instead of measuring"),
+            ("save", "Write the result as JSON, for --from"),
             HTML,
         ],
         examples: ["--kafka --html report.html", "--broker prod=broker1:9092"],
@@ -162,8 +168,8 @@ const SUMMARIES: [Summary; 11] = [
             RECORD_SIZE,
         ],
         examples: [
-            "java -b broker1:9092",
-            "librdkafka -b broker1:9092 --rate 10000",
+            "java -b broker1:9092 --rate 20MB/s",
+            "librdkafka -b broker1:9092",
         ],
     },
     Summary {
@@ -203,7 +209,8 @@ const GROUPS: [(&str, &str); 7] = [
         "Clients",
         "command-config command-property acks batch-size linger-ms request-size buffer-memory \
          compression in-flight idempotent transaction-ms transaction-records fetch-max-bytes \
-         partition-fetch-bytes workers read-twice tail kafka-jars agents secret-file",
+         partition-fetch-bytes workers read-twice tail kafka-jars agents secret-file producers \
+         consumers groups",
     ),
     (
         "Load",

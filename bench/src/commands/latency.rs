@@ -12,11 +12,12 @@ use ringlog_client::client::{
 use ringlog_io::Reactor;
 use ringlog_protocol::Api;
 use ringlog_protocol::batch::Decompressor;
+use serde_json::json;
 
 use crate::base::interrupt::Interrupt;
 use crate::base::progress::Phase;
 use crate::clients::{self, failed};
-use crate::commands::produce::{acks_text, class_text};
+use crate::commands::produce::{acks_text, check_topic, class_text};
 use crate::environment::host::{self, StealClock};
 use crate::environment::target::{Target, inspect_host};
 use crate::environment::workspace::{Base, Workspace};
@@ -26,8 +27,8 @@ use crate::measurement::latencies::Latencies;
 use crate::measurement::latency_log::LatencyLog;
 use crate::measurement::profiler::{Profiled, Profiler};
 use crate::measurement::timeline;
+use crate::options::LatencyArgs;
 use crate::options::ignored::{self, Reader, Roles};
-use crate::options::{AckClass, LatencyArgs};
 use crate::output::baseline::{self, Baseline};
 use crate::output::explanation::{ClientTail, Explanation};
 use crate::output::outputs::Outputs;
@@ -46,15 +47,22 @@ pub(crate) fn run(args: &LatencyArgs) -> Result<()> {
         bail!("latency cannot be measured with acks=0; use --acks 1 or --acks all");
     }
     let saved = Baseline::load(&args.baseline)?;
+    let configs = args.topic.configs();
+    saved.check_load(&json!({
+        "settings": null,
+        "acks": acks_text(producer_options(&properties)?.acks),
+        "record_size": args.record_size,
+        "topic_config": (!configs.is_empty()).then_some(&configs),
+    }))?;
     let outputs = Outputs::open(&args.report.format, args.hdr_log.as_deref())?;
     let interrupt = Interrupt::install()?;
     let mut report = match Target::external(&args.broker, args.dir.as_deref(), &properties)? {
         Some(target) => {
-            let mut report = measure_on(args, &target, &interrupt)?;
+            let mut report = measure_on(args, &saved, &target, &interrupt)?;
             report.host = host::facts(None);
             report
         }
-        None => run_embedded(args, &properties, &interrupt)?,
+        None => run_embedded(args, &saved, &properties, &interrupt)?,
     };
     let roles = Roles {
         has_producers: true,
@@ -77,6 +85,7 @@ fn producer_options(properties: &ClientProperties) -> Result<ProducerOptions> {
 
 fn run_embedded(
     args: &LatencyArgs,
+    saved: &Baseline,
     properties: &ClientProperties,
     interrupt: &Interrupt,
 ) -> Result<LatencyReport> {
@@ -93,7 +102,7 @@ fn run_embedded(
     let workspace = Workspace::create(base.path(), needed)?;
     // One client that waits for one record: it takes no core from the broker.
     let target = Target::embedded(&args.broker, properties, &workspace.data(), 0)?;
-    let mut report = measure_on(args, &target, interrupt)?;
+    let mut report = measure_on(args, saved, &target, interrupt)?;
     target.stop()?;
     if let Some(duration) = probe_duration {
         let _phase = Phase::start("measuring the disk");
@@ -112,12 +121,18 @@ fn run_embedded(
 }
 
 /// On a topic of its own, and beside it the echo.
-fn measure_on(args: &LatencyArgs, target: &Target, interrupt: &Interrupt) -> Result<LatencyReport> {
+fn measure_on(
+    args: &LatencyArgs,
+    saved: &Baseline,
+    target: &Target,
+    interrupt: &Interrupt,
+) -> Result<LatencyReport> {
     let topic = format!("ringlog-bench-latency-{}", std::process::id());
     let properties = target.properties();
-    let factor = clients::create_topic_with(properties, &topic, 1, &args.topic)?;
+    let created = clients::create_topic_with(properties, &topic, 1, &args.topic)?;
     let steal = StealClock::now();
-    let mut measured = measure(args, target, &topic, interrupt);
+    let checked = check_topic(saved, &args.topic, target, created);
+    let mut measured = checked.and_then(|()| measure(args, target, &topic, interrupt));
     let steal_percent = StealClock::now().percent_since(steal);
     if !target.is_embedded() {
         measured = clients::delete_topic_after(measured, properties, &topic);
@@ -140,8 +155,8 @@ fn measure_on(args: &LatencyArgs, target: &Target, interrupt: &Interrupt) -> Res
     Ok(LatencyReport {
         broker: target.describe(),
         class: class_text(args.topic.mode(), target),
-        mode: target.class(args.topic.mode()).map(AckClass::name),
-        replication_factor: (!target.is_embedded()).then_some(factor),
+        mode: created.mode_name(),
+        replication_factor: (!target.is_embedded()).then_some(created.replication_factor),
         topic_config: args.topic.configs(),
         acks: acks_text(producer_options(properties)?.acks).to_owned(),
         record_size: args.record_size,
@@ -151,7 +166,7 @@ fn measure_on(args: &LatencyArgs, target: &Target, interrupt: &Interrupt) -> Res
         latencies,
         explanation: Explanation::new(tail, &profiled.profiles, profiled.verdict),
         broker_profiles: profiled.profiles,
-        warnings: profiled.failures,
+        warnings: Vec::from_iter(profiled.failures.into_iter().chain(created.warning())),
         echo_us,
         steal_percent,
         ..LatencyReport::default()

@@ -15,6 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use ringlog_client::client::{Acks, ClientProperties};
 use ringlog_node_cli::units::{binary_size, plural};
 use ringlog_protocol::Api;
+use serde_json::json;
 
 use self::loaded::{Clients, Loaded};
 use self::summary::settings;
@@ -22,7 +23,7 @@ use crate::agents::{self, Remote};
 use crate::base::console;
 use crate::base::interrupt::Interrupt;
 use crate::base::progress::Phase;
-use crate::clients;
+use crate::clients::{self, CreatedTopic};
 use crate::commands::consume;
 use crate::commands::group_consume;
 use crate::commands::sweep::sustainable_rate;
@@ -47,10 +48,11 @@ use crate::measurement::nodes::{self, Capacity, NodeMeter};
 use crate::measurement::profiler::Profiler;
 use crate::measurement::stages;
 use crate::options::ignored::{self, Roles};
+use crate::options::rate::Rate;
 use crate::options::read_back::ReadBack;
 use crate::options::topic::TopicArgs;
 use crate::options::workload;
-use crate::options::{AckClass, EndToEndCommand, LoadArgs, ProduceArgs, Verify};
+use crate::options::{AckClass, CLIENT_COUNT_MAX, EndToEndCommand, LoadArgs, ProduceArgs, Verify};
 use crate::output::baseline::{self, Baseline};
 use crate::output::outputs::Outputs;
 use crate::output::report::{ProduceReport, ProduceSettings};
@@ -60,6 +62,7 @@ use crate::shape::replay::Replay;
 
 pub(crate) fn run_end_to_end(mut command: EndToEndCommand) -> Result<()> {
     command.run.backlog_size = command.backlog;
+    command.run.groups = command.groups;
     let read_back = match &command.workload {
         Some(path) => workload::apply(path, &mut command.run)?,
         None => ReadBack::Concurrently(command.consumers),
@@ -76,12 +79,13 @@ pub(crate) fn run(args: &ProduceArgs, read_back: ReadBack) -> Result<()> {
     outputs.ensure_spared(args.load.shape.as_ref())?;
     let (mut args, interrupt) = (args.clone(), Interrupt::install()?);
     if args.workload.as_ref().is_some_and(|it| it.is_rate_searched) {
-        args.rate = Some(sustainable_rate(&args, read_back, &properties, &interrupt)?);
+        let rate = sustainable_rate(&args, read_back, &properties, &interrupt)?;
+        args.rate = Some(Rate::Records(rate));
     }
     let mut report = if args.find_producers {
         search::measure_best(&args, read_back, &properties, &interrupt)?
     } else {
-        measure(&args, read_back, &properties, &interrupt)?
+        measure_like(&saved, &args, read_back, &properties, &interrupt)?
     };
     let compared = saved.compare(&report).map(|it| report.baseline = it);
     outputs.write(&report)?;
@@ -96,6 +100,17 @@ pub(crate) fn measure(
     properties: &ClientProperties,
     interrupt: &Interrupt,
 ) -> Result<ProduceReport> {
+    measure_like(&Baseline::default(), args, read_back, properties, interrupt)
+}
+
+/// As [`measure`], but fails before the load if the `saved` runs had another one.
+fn measure_like(
+    saved: &Baseline,
+    args: &ProduceArgs,
+    read_back: ReadBack,
+    properties: &ClientProperties,
+    interrupt: &Interrupt,
+) -> Result<ProduceReport> {
     ensure!(
         args.load.dir.len() <= 1 || (args.load.brokers.is_none() && !args.keep),
         "--brokers and --keep take only one --dir"
@@ -104,14 +119,16 @@ pub(crate) fn measure(
     let external = Target::external(&args.load.broker, directory, properties)?;
     let machine = Machine::detect();
     let mut report = match external.filter(|_| args.load.brokers.is_none()) {
-        Some(target) => size_and_run_external(args, read_back, &target, &machine, interrupt)?,
+        Some(target) => {
+            size_and_run_external(saved, args, read_back, &target, &machine, interrupt)?
+        }
         None if !args.load.driver.agents.is_empty() => {
             bail!("--agents needs a cluster that they can reach; specify --bootstrap-server")
         }
         None if args.broker_dir.is_some() => {
             bail!("--broker-dir applies to an external broker; specify --bootstrap-server")
         }
-        None => run_embedded(args, read_back, properties, &machine, interrupt)?,
+        None => run_embedded(saved, args, read_back, properties, &machine, interrupt)?,
     };
     let roles = Roles {
         has_producers: true,
@@ -133,6 +150,7 @@ pub(crate) fn measure(
 
 /// Sizes `--steady` and `--find-producers` by the brokers' metrics, or warns that it cannot.
 fn size_and_run_external(
+    saved: &Baseline,
     args: &ProduceArgs,
     read_back: ReadBack,
     target: &Target,
@@ -154,7 +172,8 @@ fn size_and_run_external(
         None,
         cluster,
     )?;
-    let mut report = run_external(&run, target, interrupt)?;
+    run.check_load(saved)?;
+    let mut report = run_external(saved, &run, target, interrupt)?;
     let needs_shards = args.find_producers && args.partitions.is_none();
     for (is_needed, option) in [(needs_memory, "--steady"), (needs_shards, "--partitions")] {
         if is_needed && cluster.is_none() {
@@ -167,15 +186,20 @@ fn size_and_run_external(
     Ok(report)
 }
 
-fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result<ProduceReport> {
+fn run_external(
+    saved: &Baseline,
+    run: &Run<'_>,
+    target: &Target,
+    interrupt: &Interrupt,
+) -> Result<ProduceReport> {
     let args = run.args;
     ensure!(
         args.flame.is_none() || !target.metrics_urls().is_empty(),
         "--flame found no metrics listener of a Ringlog broker; specify --metrics-url"
     );
-    let factor = run.create_topics(target, interrupt)?;
-    let outcome = run
-        .load(target, args.broker_dir.as_deref(), interrupt)
+    let created = run.create_topics(target, interrupt)?;
+    let outcome = check_topic(saved, &args.load.topic, target, created)
+        .and_then(|()| run.load(target, args.broker_dir.as_deref(), interrupt))
         .and_then(|loaded| {
             let verified = run.verify(target, &loaded, false, interrupt)?;
             Ok((loaded, verified))
@@ -190,8 +214,9 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
     } else {
         delete_topics_after(outcome, target, &run.topics)?
     };
-    let mut report = run.report(target, loaded);
-    (report.replication_factor, report.is_external) = (Some(factor), true);
+    let mut report = run.report(target, created, loaded);
+    report.replication_factor = Some(created.replication_factor);
+    report.is_external = true;
     report.verified = report.verified.or(verified);
     if report.agents.is_empty() {
         report.raw.loopback_mb_per_s = run.loopback_rate()?;
@@ -241,6 +266,7 @@ fn local_replication_factor(args: &LoadArgs) -> Result<Option<u16>> {
 }
 
 fn run_embedded(
+    saved: &Baseline,
     args: &ProduceArgs,
     read_back: ReadBack,
     properties: &ClientProperties,
@@ -253,6 +279,7 @@ fn run_embedded(
     let copies = factor.map_or(1, u64::from);
     let local = local_broker(&args.load, free_size, copies);
     let run = Run::new(args, read_back, properties, machine, Some(local), None)?;
+    run.check_load(saved)?;
     let probe_duration = args
         .report
         .baseline_duration()
@@ -279,7 +306,8 @@ fn run_embedded(
             plan,
         )?);
     }
-    run.create_topics(&target, interrupt)?;
+    let created = run.create_topics(&target, interrupt)?;
+    check_topic(saved, &args.load.topic, &target, created)?;
     let loaded = run.load(&target, Some(workspace.path()), interrupt)?;
     let is_cold = read_back == ReadBack::Afterwards(Verify::Cold);
     if is_cold {
@@ -288,7 +316,7 @@ fn run_embedded(
     }
     let verified = run.verify(&target, &loaded, is_cold, interrupt)?;
     let written = loaded.written.clone();
-    let mut report = run.report(&target, loaded);
+    let mut report = run.report(&target, created, loaded);
     report.replication_factor = factor;
     run.add_shape_warnings(&mut report, properties);
     target.stop()?;
@@ -355,7 +383,7 @@ impl<'a> Run<'a> {
             },
             partitions: args.partitions.map(|count| count as usize),
             max_bytes: args.load.max_bytes,
-            rate: args.rate,
+            rate: args.records_per_s(),
             record_size: args.record_size,
             is_workload: args.workload.is_some(),
             has_retention: args.has_retention(),
@@ -394,9 +422,23 @@ impl<'a> Run<'a> {
             pool,
             replay,
         };
+        ensure!(
+            run.group_count() * run.sizing.consumers <= CLIENT_COUNT_MAX,
+            "--groups times --consumers must be at most {CLIENT_COUNT_MAX}"
+        );
         run.adopt_shape(properties)?;
         run.warn_of_early_end();
         Ok(run)
+    }
+
+    /// Fails if the `saved` runs had other settings or consumers.
+    fn check_load(&self, saved: &Baseline) -> Result<()> {
+        let has_consumers = self.read_back.is_concurrent();
+        saved.check_load(&json!({
+            "settings": self.settings,
+            "consumers": has_consumers.then_some(self.sizing.consumers),
+            "groups": has_consumers.then_some(self.group_count()),
+        }))
     }
 
     fn bytes_max(&self) -> u64 {
@@ -448,7 +490,8 @@ impl<'a> Run<'a> {
     /// Warns before a workload, which can take an hour, that it will not fit.
     fn warn_of_early_end(&self) {
         let args = self.args;
-        let records = args.rate.unwrap_or(0) as f64 * (args.seconds() + args.load.warmup_seconds());
+        let seconds = args.seconds() + args.load.warmup_seconds();
+        let records = args.records_per_s().unwrap_or(0) as f64 * seconds;
         let backlog_size = args.backlog_size.unwrap_or(0) / args.group_count().max(1) as u64;
         let size = backlog_size.saturating_add((records * args.record_size as f64) as u64);
         if args.workload.is_some() && args.records.is_none() && size > self.bytes_max() {
@@ -506,8 +549,8 @@ impl<'a> Run<'a> {
         clients::idle_topics(&self.topics[0], self.args.load.idle_partitions.unwrap_or(0))
     }
 
-    /// Creates all topics, or none. Returns their replication factor.
-    fn create_topics(&self, target: &Target, interrupt: &Interrupt) -> Result<u16> {
+    /// Creates all topics, or none. They all have the same settings.
+    fn create_topics(&self, target: &Target, interrupt: &Interrupt) -> Result<CreatedTopic> {
         let _phase = Phase::start("creating the topic");
         let (partitions, topic) = (self.settings.partitions, &self.topic);
         let idle = self
@@ -517,16 +560,17 @@ impl<'a> Run<'a> {
         let of_shape = self.settings.shape.as_ref();
         let count = |index: usize| of_shape.map_or(partitions, |it| it.partitions[index]);
         let loaded = self.topics.iter().cloned().zip((0..).map(count));
-        let (mut names, mut factor) = (Vec::new(), 0);
+        let mut names = Vec::new();
+        let mut created = CreatedTopic::default();
         // The idle topics come first, so that the followers have opened them before the load.
         for (name, count) in idle.chain(loaded) {
-            factor = match clients::create_topic_with(target.properties(), &name, count, topic) {
-                Ok(factor) => factor,
+            created = match clients::create_topic_with(target.properties(), &name, count, topic) {
+                Ok(created) => created,
                 failed => return delete_topics_after(failed, target, &names),
             };
             names.push(name);
         }
-        Ok(factor)
+        Ok(created)
     }
 
     fn add_baselines(&self, report: &mut ProduceReport, disk: Option<DiskBaselines>) -> Result<()> {
@@ -560,7 +604,7 @@ impl<'a> Run<'a> {
             group_prefix: group_consume::new_name(),
             member_count: self.sizing.consumers,
             record_size: self.settings.record_size,
-            rate: peak_rate.or(args.rate),
+            rate: peak_rate.or(args.records_per_s()),
             records: args.records,
             keys: args.load.keys,
             has_random_keys: args.has_random_keys(),
@@ -664,6 +708,21 @@ impl<'a> Run<'a> {
     }
 }
 
+/// Fails if the `saved` runs had another durability mode or replication factor.
+pub(crate) fn check_topic(
+    saved: &Baseline,
+    args: &TopicArgs,
+    target: &Target,
+    created: CreatedTopic,
+) -> Result<()> {
+    saved.check_load(&json!({
+        "broker": target.describe(),
+        "class": class_text(args.mode(), target),
+        "mode": created.mode_name(),
+        "replication_factor": (!target.is_embedded()).then_some(created.replication_factor),
+    }))
+}
+
 /// Returns the value of the JSON field `class`.
 pub(crate) fn class_text(requested: Option<AckClass>, target: &Target) -> String {
     match (requested, target.class(None)) {
@@ -706,7 +765,9 @@ mod tests {
         command.run.load.dir = vec![directory.path().to_owned()];
         let (args, read_back) = (&command.run, ReadBack::Afterwards(Verify::Hot));
         let (properties, interrupt) = (args.properties().unwrap(), Interrupt::install().unwrap());
-        let report = run_embedded(args, read_back, &properties, &machine, &interrupt).unwrap();
+        let saved = Baseline::default();
+        let report =
+            run_embedded(&saved, args, read_back, &properties, &machine, &interrupt).unwrap();
         let driver = report.host.io_driver.as_deref().unwrap();
         assert_eq!(report.broker, format!("embedded, 1 shards on {driver}"));
         assert_eq!(report.settings.producers, 2);

@@ -58,7 +58,7 @@ impl Request {
 
     /// Fills in the defaults of a load on `count` agents, each with at least `cpu_count` CPUs.
     pub(crate) fn for_agents(&mut self, count: usize, cpu_count: usize) {
-        let clients = (count * (cpu_count / CPUS_PER_PRODUCER).max(1)).min(CLIENT_COUNT_MAX);
+        let clients = producer_count(count, cpu_count);
         let producers = *self.producers.get_or_insert(clients);
         let partitions = *self.partitions.get_or_insert(PARTITIONS_PER_CPU * clients);
         self.consumers.get_or_insert(clients.min(partitions));
@@ -66,6 +66,11 @@ impl Request {
             self.max_bytes.get_or_insert(BYTES_MAX * producers as u64);
         }
     }
+}
+
+/// Returns how many producers suit `machine_count` load machines with `cpu_count` CPUs each.
+pub(crate) fn producer_count(machine_count: usize, cpu_count: usize) -> usize {
+    (machine_count * (cpu_count / CPUS_PER_PRODUCER).max(1)).min(CLIENT_COUNT_MAX)
 }
 
 /// A broker or cluster that `bench` starts.

@@ -26,6 +26,7 @@ fn samples<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = (&'a str, f
 struct Reading {
     url: String,
     node_id: i32,
+    version: Option<String>,
     active_broker_count: usize,
     uptime_s: f64,
     cpu_s: Option<f64>,
@@ -42,11 +43,15 @@ impl Reading {
         let values = |name: &'static str| samples(text, name).map(|it| it.1);
         let value = |name: &'static str| values(name).next();
         let (labels, _) = samples(text, "build_info").next()?;
-        let (node_id, _) = labels.split_once("node_id=\"")?.1.split_once('"')?;
+        let label = |name: &str| {
+            let (_, rest) = labels.split_once(&format!("{name}=\""))?;
+            Some(rest.split_once('"')?.0)
+        };
         let shards = values("shard_cpu_seconds_total").zip(values("shard_polling_seconds_total"));
         Some(Reading {
             url: url.to_owned(),
-            node_id: node_id.parse().ok()?,
+            node_id: label("node_id")?.parse().ok()?,
+            version: label("version").map(str::to_owned),
             active_broker_count: value("cluster_active_brokers").map_or(1, |it| it as usize),
             uptime_s: value("uptime_seconds")?,
             cpu_s: value("process_cpu_seconds_total"),
@@ -68,6 +73,7 @@ impl Reading {
         let later = later.filter(|it| it.uptime_s > self.uptime_s.max(elapsed_s));
         let mut report = NodeReport {
             node_id: self.node_id,
+            version: self.version.clone(),
             cpu_count: self.cpu_count,
             memory_bytes: self.memory_bytes,
             shard_count: self.shard_busy_s.len(),
@@ -184,6 +190,7 @@ pub(crate) fn capacity(target: &Target) -> Option<Capacity> {
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct NodeReport {
     pub(crate) node_id: i32,
+    pub(crate) version: Option<String>,
     pub(crate) cpu_count: Option<usize>,
     pub(crate) memory_bytes: Option<u64>,
     pub(crate) shard_count: usize,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use clap::Args;
+use clap::{ArgAction, Args};
 use ringlog_client::client::{ClientProperties, ConsumerOptions};
 use ringlog_node_cli::convert_durations;
 
@@ -14,8 +14,9 @@ use super::workload::DriverFile;
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct TopicArgs {
     /// Durability mode of the topic [default: the broker's]
-    #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
-    pub(crate) class: Option<AckClass>,
+    #[arg(long, value_name = "MODE", value_enum, ignore_case = true, action = ArgAction::Set)]
+    // Only `sweep` accepts several, and it gives each run one.
+    pub(crate) class: Vec<AckClass>,
     /// Replication factor of the topic [default: the broker's]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=32_767))]
     replication_factor: Option<u16>,
@@ -31,9 +32,13 @@ pub(crate) struct TopicArgs {
 impl TopicArgs {
     pub(crate) fn of_class(class: Option<AckClass>) -> TopicArgs {
         TopicArgs {
-            class,
+            class: Vec::from_iter(class),
             ..TopicArgs::default()
         }
+    }
+
+    pub(crate) fn class(&self) -> Option<AckClass> {
+        self.class.first().copied()
     }
 
     pub(crate) fn replication_factor(&self) -> Option<u16> {
@@ -67,7 +72,7 @@ impl TopicArgs {
         }
         has("flush.before.ack", "false")
             .then_some(AckClass::K)
-            .or(self.class)
+            .or(self.class())
     }
 
     /// Returns whether consumers commit by themselves. Those of the OpenMessaging Benchmark do,
@@ -79,8 +84,12 @@ impl TopicArgs {
 
     /// Validates the options, and returns the client properties of the driver file.
     pub(super) fn properties(&self) -> Result<ClientProperties> {
+        let of_settings = TopicArgs {
+            class: Vec::new(),
+            ..self.clone()
+        };
         ensure!(
-            self.class.is_none() || self.class == self.mode(),
+            (of_settings.mode()).is_none_or(|mode| self.class.iter().all(|it| *it == mode)),
             "--class contradicts the topic's flush.messages or flush.before.ack; remove one of them"
         );
         Ok(self

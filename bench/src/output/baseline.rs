@@ -23,11 +23,12 @@ const PART_COUNT: usize = 5;
 /// between two runs.
 const DEVIATION_COUNT: f64 = 2.0;
 /// The fields outside `settings` that define a load.
-const LOAD_FIELDS: [&str; 6] = [
+const LOAD_FIELDS: [&str; 7] = [
     "mode",
     "acks",
     "record_size",
     "consumers",
+    "groups",
     "replication_factor",
     "topic_config",
 ];
@@ -97,7 +98,8 @@ impl Figure {
     }
 }
 
-/// The saved runs. Load them before the run.
+/// The saved runs. Load them, and check them against the planned load, before the run.
+#[derive(Default)]
 pub(crate) struct Baseline {
     runs: Vec<(PathBuf, Value)>,
     tolerance: f64,
@@ -140,21 +142,33 @@ impl Baseline {
                 let path = path.display();
                 format!("--baseline: {path} is not the --json report of produce, e2e or latency")
             })?;
+            if let Some(reason) = invalid_reason(&run) {
+                let path = path.display();
+                bail!("--baseline: {path} is an invalid run, so save another one: {reason}");
+            }
             runs.push((path.clone(), run));
         }
         let tolerance = args.tolerance / 100.0;
         Ok(Baseline { runs, tolerance })
     }
 
-    /// Returns no changes without `--baseline`, and an error if a saved run had another load.
+    /// Fails if a saved run had another load. `planned` has the fields of the report that are known
+    /// so far.
+    pub(crate) fn check_load(&self, planned: &Value) -> Result<()> {
+        self.runs.iter().try_for_each(|(path, run)| {
+            let context = || format!("--baseline: {} had another load", path.display());
+            ensure_same_load(run, planned).with_context(context)
+        })
+    }
+
+    /// Returns no changes without `--baseline`, and an error if the run is invalid.
     pub(crate) fn compare(&self, report: &impl Serialize) -> Result<Vec<Change>> {
         if self.runs.is_empty() {
             return Ok(Vec::new());
         }
         let report = serde_json::to_value(report)?;
-        for (path, run) in &self.runs {
-            let context = || format!("--baseline: {} had another load", path.display());
-            ensure_same_load(run, &report).with_context(context)?;
+        if let Some(reason) = invalid_reason(&report) {
+            bail!("this run is invalid, so it is not compared with --baseline: {reason}");
         }
         let figures = figures(&report);
         figures.iter().map(|it| self.change(it, &report)).collect()
@@ -193,23 +207,39 @@ impl Baseline {
     }
 }
 
-fn ensure_same_load(saved: &Value, current: &Value) -> Result<()> {
-    let settings = [&saved["settings"], &current["settings"]];
+fn invalid_reason(report: &Value) -> Option<&str> {
+    report["invalid"][0].as_str()
+}
+
+fn ensure_same_load(saved: &Value, planned: &Value) -> Result<()> {
+    let is_known = |key: &str| planned.get(key).is_some();
+    let settings = [&saved["settings"], &planned["settings"]];
     let objects = settings.into_iter().filter_map(Value::as_object);
     let keys = objects.flat_map(|it| it.keys()).map(String::as_str);
-    let keys = keys.filter(|key| *key != "warmup_s");
-    // Release 0.3.0 reports the replication factor only of a local cluster.
-    let broker = current["broker"].as_str().unwrap_or_default();
-    let lacks_factor =
-        saved["replication_factor"].is_null() && !broker.contains(local_cluster::DESCRIPTION);
-    let outside = LOAD_FIELDS.map(|key| (key, [saved, current]));
-    for (key, [saved, current]) in outside.into_iter().chain(keys.map(|key| (key, settings))) {
-        let (saved, current) = (&saved[key], &current[key]);
-        if saved != current && !(lacks_factor && key == "replication_factor") {
-            bail!("its `{key}` is {saved}, but this run's is {current}; use the same options");
+    let keys = keys.filter(|key| is_known("settings") && *key != "warmup_s");
+    let outside = (LOAD_FIELDS.into_iter())
+        .filter(|key| is_known(key) && !is_omitted(key, saved, planned))
+        .map(|key| (key, [saved, planned]));
+    for (key, [saved, planned]) in outside.chain(keys.map(|key| (key, settings))) {
+        let (saved, planned) = (&saved[key], &planned[key]);
+        if saved != planned {
+            bail!("its `{key}` is {saved}, but this run's is {planned}; use the same options");
         }
     }
     Ok(())
+}
+
+/// Returns whether an earlier release has left a field out of its report of the planned load.
+fn is_omitted(key: &str, saved: &Value, planned: &Value) -> bool {
+    let broker = planned["broker"].as_str().unwrap_or_default();
+    saved[key].is_null()
+        && match key {
+            "replication_factor" => !broker.contains(local_cluster::DESCRIPTION),
+            // The default of an external broker.
+            "mode" => saved["class"] == planned["class"],
+            "groups" => planned[key] == 1,
+            _ => false,
+        }
 }
 
 /// Returns a [`Regression`] if any figure has one.

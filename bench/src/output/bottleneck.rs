@@ -26,6 +26,23 @@ pub(super) fn of(report: &ProduceReport) -> Limit {
     limit
 }
 
+/// As [`of`], but looks past the offered rate and lagging consumers for a resource that is used up.
+pub(crate) fn used_up(report: &ProduceReport) -> Limit {
+    let limit = of(report);
+    if has_queue(&limit) {
+        return limit;
+    }
+    let mut load = load(report);
+    load.gauges.retain(has_queue);
+    // Producers that reach their rate could send more.
+    load.in_flight = None;
+    let found = report.gauges.limit(&load);
+    match (found.resource, limit.resource) {
+        (Resource::Unknown, Resource::Consumers) => limit,
+        _ => found,
+    }
+}
+
 /// Returns whether requests have queued for `limit`. That queue then explains their latency.
 pub(super) fn has_queue(limit: &Limit) -> bool {
     !matches!(limit.resource, Resource::OfferedRate | Resource::Consumers)

@@ -99,7 +99,7 @@ pub(crate) struct ProduceReport {
     pub(crate) broker: String,
     /// `mode` in its original form: P, K, or the broker's default.
     pub(crate) class: String,
-    /// `power-safe` or `kill-safe`; `None` for an external broker's default.
+    /// `power-safe` or `kill-safe`; `None` if the topic's settings do not show it.
     pub(crate) mode: Option<&'static str>,
     pub(crate) settings: ProduceSettings,
     pub(crate) sizing: Sizing,
@@ -355,7 +355,7 @@ pub(crate) fn explanation_lines(
 
 /// Names a durability mode, or says that it is not known.
 pub(crate) fn mode_text(mode: Option<&'static str>) -> &'static str {
-    mode.unwrap_or("the broker's default durability")
+    mode.unwrap_or("unknown durability")
 }
 
 /// Prints why a run is invalid, and then its other warnings.
@@ -646,18 +646,14 @@ fn latency_line(f: &mut Formatter<'_>, name: &str, of: &LatencySummary) -> fmt::
     writeln!(f)
 }
 
-fn host_line(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result {
+pub(crate) fn host_text(host: &HostFacts) -> String {
     let memory = host.memory_bytes as f64 / f64::from(1 << 30);
     let (model, cores, kernel) = (&host.cpu_model, host.core_count, &host.kernel);
-    line(
-        f,
-        "host",
-        format_args!("{cores} cores, {model}, {memory:.0} GiB, Linux {kernel}"),
-    )
+    format!("{cores} cores, {model}, {memory:.0} GiB, Linux {kernel}")
 }
 
 pub(crate) fn host_lines(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result {
-    host_line(f, host)?;
+    line(f, "host", host_text(host))?;
     host.file_system
         .iter()
         .try_for_each(|text| line(f, "", text))?;

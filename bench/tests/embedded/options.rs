@@ -94,14 +94,36 @@ fn a_regression_has_its_own_exit_status() {
     let directory = directory();
     let mut saved = report(&mut bench(directory.path(), SHORT_RUN));
     saved["timeline"] = json!([]);
+    saved["invalid"] = json!([]);
     for (mb_per_s, code) in [(1e-9, 0), (1e9, 3)] {
         saved["rate"]["mb_per_s"] = json!(mb_per_s);
         fs::write(directory.path().join("old.json"), saved.to_string()).unwrap();
         let arguments = format!("{SHORT_RUN} --baseline old.json");
         let output = bench(directory.path(), &arguments).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
+        // Steal time can make any run invalid, and such a run is not compared.
+        let code = if text.starts_with("INVALID") { 1 } else { code };
         assert_eq!(output.status.code(), Some(code), "{text}");
         assert_eq!(text.contains("REGRESSION"), code == 3, "{text}");
+    }
+}
+
+#[test]
+fn an_unsuitable_baseline_is_rejected_before_the_run() {
+    let directory = directory();
+    let mut saved = report(&mut bench(directory.path(), SHORT_RUN));
+    for (invalid, options, words) in [
+        (json!(["steal"]), "--acks all", "is an invalid run"),
+        (json!([]), "--acks 1", "its `acks` is"),
+        (json!([]), "--class kill-safe", "its `mode` is"),
+    ] {
+        saved["invalid"] = invalid;
+        fs::write(directory.path().join("old.json"), saved.to_string()).unwrap();
+        let arguments = format!("{SHORT_RUN} --baseline old.json {options}");
+        let output = bench(directory.path(), &arguments).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(error.contains(words), "{error}");
+        assert!(output.stdout.is_empty(), "a run has printed its report");
     }
 }
 

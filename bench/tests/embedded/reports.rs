@@ -271,3 +271,34 @@ fn a_sweep_reports_each_workload() {
         &["No rate", "p99 latency by offered rate"],
     );
 }
+
+#[test]
+fn a_sizing_runs_its_load_in_each_mode() {
+    let directory = directory();
+    let broker = start_broker(&directory);
+    let arguments = format!(
+        "sweep --rate 0.1MB/s --record-size 100 --groups 2 --class power-safe,kill-safe -b {} \
+         --partitions 2 --producers 1 --max-steps 1 --seconds 0.1 --warmup-seconds 0 \
+         --html page.html",
+        broker.info().address
+    );
+    let report = report(&mut bench(directory.path(), &arguments));
+    // Whether the steps pass, or count at all, depends on the machine.
+    let modes = [0, 1].map(|index| &report["modes"][index]["mode"]);
+    assert_eq!(json!(modes), json!(["power-safe", "kill-safe"]));
+    assert_eq!(report["rate_per_s"], 1000);
+    assert_eq!(report["groups"], 2);
+    let version = format!("Ringlog {}", env!("CARGO_PKG_VERSION"));
+    assert_eq!(report["broker_version"], version);
+    assert!(report["date"].as_str().unwrap().ends_with(" UTC"));
+    let page = std::fs::read_to_string(directory.path().join("page.html")).unwrap();
+    for part in [
+        "0.1 MB/s of 100-byte records",
+        "2 groups",
+        &version,
+        "Kernel",
+    ] {
+        assert!(page.contains(part), "{part}");
+    }
+    broker.stop().unwrap();
+}

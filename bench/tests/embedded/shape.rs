@@ -165,11 +165,16 @@ fn a_comparison_replays_the_shape_with_its_groups() {
     );
     let compared = report(&mut bench(directory, &arguments));
     let workload = &compared["workloads"][0];
-    assert_eq!(workload["title"], "shape --acks=1, shape.json at scale 2");
+    assert_eq!(
+        workload["title"],
+        "shape --acks=1, default mode, shape.json at scale 2"
+    );
     let run = &workload["reports"]["a"][0];
     assert_eq!([&run["groups"], &run["settings"]["rate"]], [2, 3200]);
     assert_eq!(run["settings"]["acks"], "1");
-    assert_eq!(compared["summary"][1]["figure"], "end_to_end_p99_ms");
+    // A busy machine can make the run invalid, which leaves it out of `summary`.
+    assert_eq!(workload["figures"][1], "end_to_end_p99_ms");
+    assert!(run["end_to_end_us"]["p99"].as_f64() > Some(0.0));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use super::options::CompareArgs;
 use super::results::{Comparison, check_names};
 use super::setup::Setup;
 use super::validity::RUN_SECONDS_MIN;
-use super::workloads::{Load, Workload};
+use super::workloads::{BASIC_WORKLOADS, Load, Workload};
 use super::{brokers, markdown, page, rounds, tables, workloads};
 use crate::base::console::print;
 use crate::base::input_file;
@@ -26,7 +26,7 @@ const NO_RATIOS: &str = "--svg draws ratios, which need a figure of two brokers"
 
 pub(crate) fn run(args: &CompareArgs) -> Result<()> {
     if args.list {
-        return print(&tables::list(&workloads::available(args), args.seconds));
+        return print(&list(args)?);
     }
     let outputs = Outputs::open(args)?;
     let comparison = match &args.from {
@@ -42,11 +42,53 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
     outputs.write(&comparison, args).and(printed)
 }
 
+fn list(args: &CompareArgs) -> Result<String> {
+    let table = |workloads: &[Workload]| tables::list(workloads, args.seconds);
+    if !args.variants.is_empty() {
+        let mut skips = Vec::new();
+        let text = table(&plan(args, &mut skips)?);
+        return Ok(skips.iter().fold(text, |text, skip| text + skip + "\n"));
+    }
+    let mut named = workloads::available(args);
+    let mut text = String::new();
+    if args.shape.is_none() {
+        named.retain(|it| BASIC_WORKLOADS.iter().all(|basic| basic.name != it.name));
+        text = format!(
+            "Workloads for --class, --replicas and --client\n{}\nCombinations and special loads\n",
+            table(BASIC_WORKLOADS)
+        );
+    }
+    Ok(text + &table(&named) + "\nThose with * run by default.\n")
+}
+
+/// Returns whether `--workloads` names a workload, or the one that it was derived from.
+fn is_named(args: &CompareArgs, name: &str) -> bool {
+    let original = name.split(['/', '#']).next();
+    args.workloads.iter().any(|it| Some(it.trim()) == original)
+}
+
+/// Returns the selected workloads in each variant. Adds to `skips` those that lack a variant.
+pub(super) fn plan(args: &CompareArgs, skips: &mut Vec<String>) -> Result<Vec<Workload>> {
+    let mut planned = Vec::new();
+    for workload in workloads::with_options(&workloads::select(args)?, &args.options)? {
+        for variant in args.variants.all() {
+            let name = variant.name(workload.name);
+            match variant.apply(workload) {
+                Ok(varied) => planned.push(varied),
+                Err(error) if is_named(args, &name) => {
+                    return Err(error.context(format!("cannot run {name}")));
+                }
+                Err(error) => skips.push(format!("{name} is skipped: {error:#}")),
+            }
+        }
+    }
+    workloads::set_conditions(&mut planned, args)?;
+    Ok(planned)
+}
+
 fn measure(args: &CompareArgs) -> Result<Comparison> {
-    let available = workloads::available(args);
-    let selected = workloads::select(&available, &args.workloads, args.update.is_some())?;
-    let mut selected = workloads::with_options(&selected, &args.options)?;
-    workloads::set_conditions(&mut selected, args)?;
+    let mut skips = Vec::new();
+    let selected = plan(args, &mut skips)?;
     ensure!(
         args.strict.is_none() || args.seconds >= RUN_SECONDS_MIN,
         "--strict needs --seconds {RUN_SECONDS_MIN} or more"
@@ -54,13 +96,13 @@ fn measure(args: &CompareArgs) -> Result<Comparison> {
     let (names, _) = brokers::names(args)?;
     ensure!(args.svg.is_none() || names.len() > 1, "{NO_RATIOS}");
     let interrupt = Interrupt::install()?;
-    let (mut workloads, mut skips) = (Vec::new(), Vec::new());
+    let mut workloads = Vec::new();
     if args.options.iter().any(|it| it.starts_with("idle=")) {
         skips.push("--options has no effect on idle, which has no clients".to_owned());
     }
     for workload in selected {
         let name = workload.name;
-        let is_named = args.workloads.iter().any(|it| it.trim() == name);
+        let is_named = is_named(args, name);
         if workload.setup == Setup::Retention && args.max_bytes.is_some() && !is_named {
             skips.push(format!(
                 "{name} is skipped: --max-bytes may end it before its steady state"
@@ -75,6 +117,7 @@ fn measure(args: &CompareArgs) -> Result<Comparison> {
             Err(error) => skips.push(format!("{name} is skipped: {error:#}")),
         }
     }
+    ensure!(!workloads.is_empty(), "{}", skips.join("; "));
     let comparison = rounds::measure(args, &workloads, &interrupt);
     ensure!(!interrupt.is_set(), "interrupted; no file was written");
     let mut comparison = comparison?;

@@ -161,7 +161,7 @@ impl Figure {
         )
     }
 
-    /// Reads the figure, unless `--strict` has excluded the run.
+    /// Reads the figure, unless the run is excluded.
     pub(super) fn published(self, report: &Value) -> Option<f64> {
         self.read(report).filter(|_| report[IS_EXCLUDED] != true)
     }

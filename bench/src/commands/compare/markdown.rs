@@ -42,10 +42,10 @@ pub(super) fn replace(document: &str, generated: &str) -> Result<String> {
 
 pub(super) fn render(comparison: &Comparison) -> String {
     let invalid = |text: &String| format!("\n**Invalid:** {}\n", escape(text));
-    let mut text = String::from_iter(comparison.included_flaws().map(invalid));
+    let mut text = String::from_iter(comparison.invalid_runs().map(invalid));
     text += &format!("\n{}\n\n", escape(&tables::legend(comparison, "bold ones")));
     for (title, figures) in tables::figures(comparison) {
-        text += &format!("**{title}**\n\n{}\n", table(&figures));
+        text += &format!("**{}**\n\n{}\n", escape(&title), table(&figures));
     }
     for (name, value) in tables::setup(comparison) {
         text += &format!("- **{}:** {}\n", escape(&name), escape(&value));

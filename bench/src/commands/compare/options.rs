@@ -8,6 +8,7 @@ use clap::builder::ArgPredicate;
 use clap::{ArgGroup, Args};
 
 use super::figures::Figure;
+use super::variants::VariantArgs;
 use crate::options::measuring::DRAIN_SECONDS;
 use crate::options::quantity;
 use crate::options::shape::{self, ShapeFile};
@@ -20,7 +21,10 @@ const NAME_LENGTH_MAX: usize = 32;
 /// Keys that keep a started broker on its address and its data in the run's directory.
 const RESERVED_KEYS: [&str; 4] = ["listeners", "advertised.listeners", "log.dirs", "log.dir"];
 /// The options that only apply to a new measurement.
-const MEASURING: [&str; 33] = [
+const MEASURING: [&str; 36] = [
+    "class",
+    "replicas",
+    "client",
     "shape",
     "scale",
     "attempts",
@@ -97,13 +101,15 @@ pub(crate) struct CompareArgs {
     #[arg(requires = "agents")]
     pub(super) listen: Option<IpAddr>,
 
-    /// List the workloads and exit
+    /// List the workloads and exit; with --class, --replicas or --client, those that would run
     #[arg(long, help_heading = LOAD)]
     pub(super) list: bool,
     /// Workloads to run, separated by commas, or `all` [default: those that --list marks; all with
     /// --update]
     #[arg(long, value_name = "NAME", value_delimiter = ',', num_args = 1.., help_heading = LOAD)]
     pub(super) workloads: Vec<String>,
+    #[command(flatten)]
+    pub(super) variants: VariantArgs,
     /// Replay the busiest --seconds of a file of `bench record`. --list then shows its workloads
     #[arg(long, value_name = "FILE", value_parser = shape::file, help_heading = LOAD)]
     pub(super) shape: Option<ShapeFile>,

@@ -64,10 +64,10 @@ pub(super) fn html(comparison: &Comparison) -> Result<String> {
     let title = Vec::from_iter(comparison.names()).join(" vs. ");
     let host = &comparison.host;
     let names = Vec::from_iter(comparison.workloads.iter().map(|it| it.name.as_str()));
-    let flaws = warnings::by_kind(comparison.included_flaws(), &names);
+    let flaws = warnings::by_kind(comparison.invalid_runs(), &names);
     let mut subtitle = format!("Measured on {} cores, {}", host.core_count, host.cpu_model);
     if !flaws.is_empty() {
-        subtitle += " · includes invalid runs; see the notes below the charts";
+        subtitle += " · some runs were invalid; see the notes below the charts";
     }
     let mut page = Page::new(&title, &subtitle);
     let rows = comparison.rows();
@@ -87,7 +87,7 @@ pub(super) fn html(comparison: &Comparison) -> Result<String> {
     page.heading("All figures");
     page.paragraph(&tables::legend(comparison, "those with *"));
     for (title, figures) in tables::figures(comparison) {
-        page.subheading(title);
+        page.subheading(&title);
         page.table(table(figures));
     }
     for workload in &comparison.workloads {

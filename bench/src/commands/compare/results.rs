@@ -161,8 +161,8 @@ impl Comparison {
         Ok(serde_json::to_string_pretty(&summarized)? + "\n")
     }
 
-    /// Returns the flaws of the runs that the figures include.
-    pub(super) fn included_flaws(&self) -> impl Iterator<Item = &String> {
+    /// Returns why runs were invalid, except for the notes of `--strict`.
+    pub(super) fn invalid_runs(&self) -> impl Iterator<Item = &String> {
         self.invalid
             .iter()
             .filter(|it| !self.exclusions.contains(it))

@@ -375,22 +375,36 @@ impl<'a> Session<'a> {
                 warnings::add(&mut self.repeated, text);
             }
         }
+        let is_strict = self.args.strict.is_some();
         for (name, mut report) in reports {
+            let run = format!("{} on {name}", workload.name);
             for doubt in doubts(&report) {
-                self.warn(format!("{} on {name}: {doubt}", workload.name));
+                self.warn(format!("{run}: {doubt}"));
             }
-            if !flaws.is_empty() {
-                report[IS_EXCLUDED] = json!(self.args.strict.is_some());
+            if !is_strict {
+                self.judge(&run, &mut report);
+            } else if !flaws.is_empty() {
+                report[IS_EXCLUDED] = json!(true);
             }
             result.reports.entry(name).or_default().push(report);
         }
-        for mut flaw in flaws {
-            if self.args.strict.is_some() {
-                flaw = with_effect(&flaw, &format!("round {} is left out", round + 1));
-            }
-            warnings::add(&mut self.invalid, flaw);
+        for flaw in flaws.iter().filter(|_| is_strict) {
+            let effect = format!("round {} is left out", round + 1);
+            warnings::add(&mut self.invalid, with_effect(flaw, &effect));
         }
         Ok(())
+    }
+
+    /// Leaves an invalid run out of the figures, and warns of a short or cold one.
+    fn judge(&mut self, run: &str, report: &mut Value) {
+        for weakness in validity::weaknesses(report) {
+            self.warn(format!("{run}: {weakness}"));
+        }
+        for reason in validity::invalid_reasons(report) {
+            report[IS_EXCLUDED] = json!(true);
+            let text = format!("{run}: left out because {reason}");
+            warnings::add(&mut self.invalid, text);
+        }
     }
 
     /// Runs a workload on a column's broker. With `--strict`, a run that had too few records gives

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::admin;
-use super::brokers::Broker;
+use super::brokers::{Broker, TOPIC_PREFIX};
 use super::nodes::{Nodes, START_TIME_MAX};
 use super::options::CompareArgs;
 use super::process::{Process, pause, total_cpu_time, wait_for};
@@ -68,8 +68,7 @@ impl Runner<'_> {
         if (workload.has_counts || workload.steady.is_some()) && self.broker.facts.is_started {
             command.arg("--broker-dir").arg(self.directory);
         }
-        // `bench latency` only warms up a cluster, and cannot keep its topic. `bench replay`
-        // checks the ISR itself.
+        // `bench latency` cannot keep its topic. `bench replay` checks the ISR itself.
         let is_replicated = self.broker.setup.node_count() > 1
             && !matches!(workload.load, Load::Latency | Load::Replay);
         command.args(is_replicated.then_some("--keep"));
@@ -79,6 +78,9 @@ impl Runner<'_> {
         if !workload.setup.is_new_for_each_run() {
             report[COMPILER_PERCENT] = json!(compiler.percent());
         }
+        if matches!(workload.load, Load::Commits | Load::Compaction) {
+            report["mode"] = json!(self.default_mode()?);
+        }
         if is_replicated {
             // A smaller ISR would have made the run faster. A warm-up has no figures.
             let is_valid = workload.figures.is_empty() || admin::is_in_sync(&self.broker.address)?;
@@ -87,6 +89,14 @@ impl Runner<'_> {
             self.delete_topic(&report)?;
         }
         Ok(report)
+    }
+
+    /// Returns the mode of the topics that set none, which include the internal ones.
+    fn default_mode(&self) -> Result<Option<&'static str>> {
+        let properties = admin::properties(&self.broker.address);
+        let name = format!("{TOPIC_PREFIX}-mode");
+        let created = clients::create_topic(&properties, &name, 1, None)?;
+        clients::delete_topic_after(Ok(created.mode_name()), &properties, &name)
     }
 
     /// Returns the command that runs `bench` with these arguments against the broker.

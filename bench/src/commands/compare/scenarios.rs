@@ -81,6 +81,7 @@ impl Runner<'_> {
         let (interrupt, length) = (self.interrupt, 2.0 * self.seconds);
         let load = format!("produce --keep --warmup-seconds 0 --seconds {length} {options}");
         let mut pauses = Vec::new();
+        let mut mode = Value::Null;
         for index in 0..self.broker.setup.node_count() {
             self.wait_for_partitions(|count| count == 0)?;
             let producer = self.spawn(&load)?;
@@ -90,12 +91,13 @@ impl Runner<'_> {
             let report = self.finish(producer)?;
             // A record's latency counts from when it was due, so the longest one is the pause.
             pauses.push(number(&report, "/record_us/max")? / 1e6);
+            mode = report["mode"].clone();
             self.nodes()?.launch()?;
             self.nodes()?.wait_until_ready(interrupt)?;
             self.wait_until_in_sync()?;
             self.delete_topic(&report)?;
         }
-        Ok(json!({ "pause_s": Spread::of(pauses) }))
+        Ok(json!({ "mode": mode, "pause_s": Spread::of(pauses) }))
     }
 
     fn wait_for_partitions(&mut self, is_expected: impl Fn(usize) -> bool) -> Result<()> {

@@ -46,7 +46,7 @@ pub(super) fn catalog(file: &ShapeFile, scale: f64) -> Vec<Workload> {
     };
     let defaults = Workload {
         name: "shape",
-        title: "Defaults",
+        title: "Recorded load",
         load,
         options: "",
         figures,
@@ -65,9 +65,8 @@ pub(super) fn catalog(file: &ShapeFile, scale: f64) -> Vec<Workload> {
     } else {
         Setup::Open
     };
-    let in_mode = |name, title, class| Workload {
+    let in_mode = |name, class| Workload {
         name,
-        title,
         class,
         setup,
         uses_default_mode: false,
@@ -75,11 +74,10 @@ pub(super) fn catalog(file: &ShapeFile, scale: f64) -> Vec<Workload> {
     };
     vec![
         defaults,
-        in_mode("shape-power-safe", "Power-safe", AckClass::P),
-        in_mode("shape-kill-safe", "Kill-safe", AckClass::K),
+        in_mode("shape-power-safe", AckClass::P),
+        in_mode("shape-kill-safe", AckClass::K),
         Workload {
             name: "shape-replicated",
-            title: "Defaults, three replicas",
             setup: Setup::GroupCluster,
             is_default: false,
             ..defaults

@@ -1,12 +1,14 @@
 //! The tables that the text, Markdown and HTML outputs share, and the text output.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringlog_node_cli::escape_control;
 
+use super::durability::Heading;
 use super::results::{Comparison, Row};
 use super::workloads::Workload;
 use crate::measurement::statistics::Spread;
+use crate::output::report::host_text;
 use crate::output::report::sections::date_text;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -36,19 +38,18 @@ impl Cell {
     }
 }
 
-const DEFAULTS_TITLE: &str =
-    "Default durability: Ringlog flushes before it acknowledges, and Kafka does not";
-
-/// Returns the tables of all figures with their titles, defaults first.
-pub(super) fn figures(comparison: &Comparison) -> Vec<(&'static str, Table)> {
-    let (defaults, equal): (Vec<_>, _) = comparison
-        .rows()
-        .into_iter()
-        .partition(|it| it.uses_default_mode);
-    let parts = [(DEFAULTS_TITLE, defaults), ("Equal durability", equal)].into_iter();
-    let parts = parts.filter(|(_, rows)| !rows.is_empty());
+/// Returns a titled table of figures for each set of guarantees, the equal ones first.
+pub(super) fn figures(comparison: &Comparison) -> Vec<(String, Table)> {
+    let rows = comparison.rows();
+    let mut parts = BTreeMap::<Heading, Vec<Row>>::new();
+    for workload in &comparison.workloads {
+        let own = rows.iter().filter(|it| it.workload == workload.name);
+        let part = parts.entry(Heading::of(comparison, workload)).or_default();
+        part.extend(own.cloned());
+    }
+    let parts = parts.into_iter().filter(|(_, rows)| !rows.is_empty());
     parts
-        .map(|(title, rows)| (title, table_of(comparison, rows)))
+        .map(|(heading, rows)| (heading.into_text(), table_of(comparison, rows)))
         .collect()
 }
 
@@ -94,9 +95,7 @@ pub(super) fn legend(comparison: &Comparison, marked: &str) -> String {
 /// Returns the host, the versions and the settings, as names and texts.
 pub(super) fn setup(comparison: &Comparison) -> Vec<(String, String)> {
     let host = &comparison.host;
-    let memory = host.memory_bytes as f64 / f64::from(1 << 30);
-    let (cores, model, kernel) = (host.core_count, &host.cpu_model, &host.kernel);
-    let machine = format!("{cores} cores, {model}, {memory:.0} GiB, Linux {kernel}");
+    let machine = host_text(host);
     let date = date_text(comparison.started_at_unix_s.into());
     let mut lines = vec![("Date".to_owned(), date), ("Host".to_owned(), machine)];
     lines.extend(
@@ -174,7 +173,7 @@ fn describe(command: Option<&str>, seconds: f64) -> String {
     }
 }
 
-/// Returns the output of `--list`.
+/// Returns a table of `--list`.
 pub(super) fn list(workloads: &[Workload], seconds: f64) -> String {
     let rows = workloads.iter().map(|workload| {
         let name = Cell {
@@ -189,7 +188,7 @@ pub(super) fn list(workloads: &[Workload], seconds: f64) -> String {
         headings: Vec::from(["Name", "Workload", "Each run"].map(str::to_owned)),
         rows: rows.collect(),
     };
-    aligned(&table) + "\nThose with * run by default.\n"
+    aligned(&table)
 }
 
 /// Returns the report for a terminal.
@@ -197,14 +196,14 @@ pub(super) fn text(comparison: &Comparison) -> String {
     let warnings = comparison.other_warnings();
     let warnings = warnings.map(|text| ("WARNING".to_owned(), text.clone()));
     let invalid = comparison
-        .included_flaws()
+        .invalid_runs()
         .map(|text| ("INVALID".to_owned(), text.clone()));
     let lines = invalid.chain(setup(comparison)).chain(warnings);
     let lines = lines.map(|(name, text)| escape_control(&format!("{name:<23} {text}")) + "\n");
     let legend = escape_control(&legend(comparison, "those with *"));
     let tables = figures(comparison)
         .into_iter()
-        .map(|(title, it)| format!("\n{title}\n{}", aligned(&it)));
+        .map(|(title, it)| format!("\n{}\n{}", escape_control(&title), aligned(&it)));
     let mut text = format!("{}\n{legend}\n", String::from_iter(lines.chain(tables)));
     for exclusion in &comparison.exclusions {
         text += &format!("EXCLUDED  {}\n", escape_control(exclusion));

@@ -9,8 +9,8 @@ use super::markdown::{self, BEGIN, END};
 use super::options::{self, CompareArgs};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
 use super::setup::Setup;
-use super::workloads::{self, WORKLOADS};
-use super::{brokers, kafka, page, rounds, shaped, tables, validity};
+use super::workloads::{self, BASIC_WORKLOADS, WORKLOADS, Workload};
+use super::{brokers, command, kafka, page, rounds, shaped, tables, validity};
 use crate::commands::cli::{Cli, Command};
 use crate::measurement::statistics::{Spread, ratios};
 use crate::options::shape::ShapeFile;
@@ -23,6 +23,10 @@ fn parse(line: &str) -> Result<CompareArgs, clap::Error> {
         Command::Compare(args) => Ok(*args),
         other => panic!("{other:?}"),
     }
+}
+
+fn plan(line: &str) -> anyhow::Result<Vec<Workload>> {
+    command::plan(&parse(line)?, &mut Vec::new())
 }
 
 /// Three rounds of two workloads. The first broker has `name`, and the second is the baseline.
@@ -183,11 +187,7 @@ fn a_saved_result_is_read_back() {
 
 #[test]
 fn workloads_are_selected_with_their_references() {
-    let select = |names: &[&str], defaults_to_all| {
-        let names: Vec<String> = names.iter().copied().map(From::from).collect();
-        let selected = workloads::select(WORKLOADS, &names, defaults_to_all);
-        selected.map(|all| Vec::from_iter(all.iter().map(|it| it.name)))
-    };
+    let select = |line| plan(line).map(|all| Vec::from_iter(all.iter().map(|it| it.name)));
     let defaults = [
         "defaults",
         "defaults-16k",
@@ -195,17 +195,77 @@ fn workloads_are_selected_with_their_references() {
         "kill-safe",
         "kill-safe-20mb",
     ];
-    assert_eq!(select(&[], false).unwrap(), defaults);
-    assert_eq!(select(&[], true).unwrap().len(), WORKLOADS.len());
-    assert_eq!(select(&["all"], false).unwrap().len(), WORKLOADS.len());
-    let selected = select(&["idle", "power-safe-1000", "idle"], true).unwrap();
+    assert_eq!(select("").unwrap(), defaults);
+    assert_eq!(select("--update a").unwrap().len(), WORKLOADS.len());
+    assert_eq!(select("--workloads all").unwrap().len(), WORKLOADS.len());
+    let selected = select("--workloads idle,power-safe-1000,idle --update a").unwrap();
     assert_eq!(selected, ["power-safe", "power-safe-1000", "idle"]);
-    assert!(select(&["fast"], false).is_err());
+    assert!(select("--workloads fast").is_err());
+    let selected = select("--workloads power-safe-1000 --replicas 3,3").unwrap();
+    assert_eq!(
+        selected,
+        ["power-safe/3-replicas", "power-safe-1000/3-replicas"]
+    );
+    let selected = select("--client java").unwrap();
+    assert_eq!(selected, ["produce-20mb/java"]);
+    let selected = select("--workloads all --class kill-safe").unwrap();
+    assert_eq!(selected.len(), BASIC_WORKLOADS.len());
+}
+
+#[test]
+fn options_give_a_basic_workload_the_runs_of_a_named_combination() {
+    let described = |line: &str| {
+        let workload = plan(&format!("--workloads {line}")).unwrap()[0];
+        let command = workload.command(3.0).unwrap();
+        let mut words = Vec::from_iter(command.split(' ').map(str::to_owned));
+        words.sort();
+        (workload.full_title(), workload.setup, words)
+    };
+    for (name, line) in [
+        ("defaults", "produce"),
+        ("power-safe-16k", "produce-16k --class power-safe"),
+        (
+            "kill-safe-single",
+            "single --class kill-safe --client bench",
+        ),
+        ("queue-power-safe", "queue --class power-safe"),
+        ("compaction-power-safe", "compaction --class power-safe"),
+        ("defaults-replicated", "replicated --class default"),
+        ("power-safe-keyed", "replicated-keyed --replicas 1"),
+        ("java-tail", "librdkafka-tail --client java"),
+        (
+            "librdkafka-100b",
+            "produce-100b --class kill-safe --client librdkafka",
+        ),
+        (
+            "replicated-transactions-power-safe",
+            "transactions --class power-safe --replicas 3",
+        ),
+    ] {
+        assert_eq!(described(line), described(name), "{line}");
+    }
+    for (line, words) in [
+        ("idle --class kill-safe", "no choice of --class"),
+        ("commits --class default", "choose power-safe or kill-safe"),
+        ("queue --replicas 3", "no choice of --replicas"),
+        ("kill-safe-tls --client java", "no choice of --client"),
+        ("produce --client java", "java needs --rate"),
+        (
+            "produce-keyed --client librdkafka",
+            "cannot apply its --keys",
+        ),
+    ] {
+        let error = plan(&format!("--workloads {line}")).unwrap_err();
+        assert!(format!("{error:#}").contains(words), "{error:#}");
+    }
 }
 
 #[test]
 fn every_workload_is_a_valid_command_and_is_documented() {
-    let runs = WORKLOADS.iter().map(|workload| (*workload, 0.1));
+    let runs = WORKLOADS
+        .iter()
+        .chain(BASIC_WORKLOADS)
+        .map(|workload| (*workload, 0.1));
     for (workload, seconds) in runs.chain(workloads::warm_up(WORKLOADS, 20.0)) {
         let row = format!("`{}`", workload.name);
         let lines = include_str!("../../../COMPARE.md").lines();
@@ -354,7 +414,7 @@ fn an_excluded_run_has_neither_a_value_nor_a_ratio() {
 
 #[test]
 fn a_workload_runs_once_for_each_of_its_options() {
-    let selected = workloads::select(WORKLOADS, &["idle".into(), "commits".into()], false).unwrap();
+    let selected = plan("--workloads idle,commits").unwrap();
     let values = ["commits=--groups 1", "commits=--groups 2"].map(str::to_owned);
     let varied = workloads::with_options(&selected, &values).unwrap();
     let names = Vec::from_iter(varied.iter().map(|it| it.name));
@@ -387,7 +447,7 @@ fn a_condition_is_divided_by_the_same_load_without_it() {
     let line = "--workloads shards-32,replicated-light-idle,relayed-delay --broker-rtt-ms 4 \
                 --idle-partitions 7";
     let args = parse(line).unwrap();
-    let mut selected = workloads::select(WORKLOADS, &args.workloads, false).unwrap();
+    let mut selected = workloads::select(&args).unwrap();
     assert!(workloads::set_conditions(&mut selected[..2], &args).is_err());
     workloads::set_conditions(&mut selected, &args).unwrap();
     assert!(
@@ -429,7 +489,7 @@ fn invalid_runs_come_first_in_every_output() {
     assert!(markdown::render(&comparison).starts_with("\n**Invalid:** \\<slow"));
     let page = page::html(&comparison).unwrap();
     let parts = [
-        "includes invalid runs",
+        "some runs were invalid",
         "<main>\n<figure>",
         "<p class=\"warning invalid",
     ];
@@ -467,9 +527,9 @@ fn a_setting_that_kafka_does_not_list_gets_a_warning() {
 }
 
 #[test]
-fn defaults_set_no_mode_and_have_the_first_table() {
+fn defaults_set_no_mode_and_take_conditions() {
     let args = parse("--workloads defaults-16k,idle --steady 1M --counts").unwrap();
-    let mut selected = workloads::select(WORKLOADS, &args.workloads, false).unwrap();
+    let mut selected = workloads::select(&args).unwrap();
     assert!(workloads::set_conditions(&mut selected[1..], &args).is_err());
     workloads::set_conditions(&mut selected, &args).unwrap();
     let mut result = rounds::empty_result(&selected[0], 60.0);
@@ -482,9 +542,8 @@ fn defaults_set_no_mode_and_have_the_first_table() {
     });
     result.reports.insert("own".to_owned(), vec![report]);
     let mut comparison = sample("own");
-    comparison.workloads.push(result);
+    comparison.workloads = vec![result];
     let tables = tables::figures(&comparison);
-    assert!(tables[0].0.starts_with("Default") && tables[1].0.starts_with("Equal"));
     let rows = tables[0]
         .1
         .rows
@@ -494,6 +553,48 @@ fn defaults_set_no_mode_and_have_the_first_table() {
         Vec::from_iter(rows),
         ["Slowest tenth (MB/s) 7.00", "Fetched from files (%) 8.00"]
     );
+}
+
+#[test]
+fn a_heading_says_what_the_runs_reported() {
+    let headings = |own: Value, other: Value| {
+        let mut comparison = sample("own");
+        let reports = &mut comparison.workloads[1].reports;
+        for (name, fields) in [("own", own), ("other", other)] {
+            for report in reports.get_mut(name).unwrap() {
+                let fields = fields.as_object().unwrap().clone();
+                report.as_object_mut().unwrap().extend(fields);
+            }
+        }
+        Vec::from_iter(tables::figures(&comparison).into_iter().map(|it| it.0))
+    };
+    let mode = |mode: &str| json!({ "mode": mode });
+    for (other, expected) in [
+        (
+            mode("kill-safe"),
+            "Equal durability: each broker acknowledges without a flush (kill-safe)",
+        ),
+        (
+            mode("power-safe"),
+            "Unequal durability: own acknowledges without a flush (kill-safe); other flushes \
+             before it acknowledges (power-safe)",
+        ),
+        (
+            json!({"mode": "kill-safe", "settings": {"acks": "1"}}),
+            "Unequal durability: own acknowledges without a flush (kill-safe); other gets acks=1 \
+             on a kill-safe topic",
+        ),
+        (
+            json!({ "mode": null }),
+            "Unknown durability: own acknowledges without a flush (kill-safe); other does not \
+             report its mode",
+        ),
+    ] {
+        assert_eq!(
+            headings(mode("kill-safe"), other),
+            [expected, "Other workloads"]
+        );
+    }
 }
 
 #[test]

@@ -15,7 +15,7 @@ const TOLERANCE_SECONDS: f64 = 0.05;
 const COMPILER_PERCENT_MAX: f64 = 10.0;
 /// The key of that share in a run's report.
 pub(super) const COMPILER_PERCENT: &str = "jit_compiler_percent";
-/// The key that is true in the report of a run that `--strict` leaves out of the figures.
+/// The key that is true in the report of a run that the figures leave out.
 pub(super) const IS_EXCLUDED: &str = "is_excluded";
 
 /// Returns the length of a run's shortest measured interval, if that is too short.
@@ -40,18 +40,27 @@ pub(super) fn steal(report: &Value) -> Option<String> {
     validity::steal(shares.filter_map(Value::as_f64).reduce(f64::max)?)
 }
 
-/// Returns the reasons not to publish a run.
-pub(super) fn flaws(report: &Value) -> Vec<String> {
+/// Returns why a run is invalid. Such a run never counts.
+pub(super) fn invalid_reasons(report: &Value) -> Vec<String> {
+    let own = report["invalid"].as_array().into_iter().flatten();
+    let mut reasons = Vec::from_iter(own.filter_map(Value::as_str).map(str::to_owned));
+    reasons.extend(steal(report).filter(|it| !reasons.contains(it)));
+    reasons
+}
+
+/// Returns why a run is short or cold. Such a run counts only without `--strict`.
+pub(super) fn weaknesses(report: &Value) -> Vec<String> {
     let short = short_seconds(report).map(|_| format!("a run lasted under {RUN_SECONDS_MIN} s"));
     let percent = report[COMPILER_PERCENT]
         .as_f64()
         .filter(|_| is_cold(report));
     let cold = percent.map(|it| format!("the JIT compiler used {it:.0} % of the CPU time"));
-    let own = report["invalid"].as_array().into_iter().flatten();
-    let mut flaws = Vec::from_iter(own.filter_map(Value::as_str).map(str::to_owned));
-    flaws.extend(steal(report).filter(|it| !flaws.contains(it)));
-    flaws.extend(short.into_iter().chain(cold));
-    flaws
+    short.into_iter().chain(cold).collect()
+}
+
+/// Returns the reasons for which `--strict` repeats a round.
+pub(super) fn flaws(report: &Value) -> Vec<String> {
+    [invalid_reasons(report), weaknesses(report)].concat()
 }
 
 /// The start of an interval in which the work of a broker's JIT compiler is measured.

@@ -4,11 +4,11 @@ mod catalog;
 
 use anyhow::{Result, bail, ensure};
 
+pub(super) use self::catalog::{BASIC_WORKLOADS, JAVA, POWER_SAFE, WORKLOADS};
 use self::catalog::{
-    COMMITS, END_TO_END, FETCH, IN_STEADY_STATE, KILL_SAFE, MANY_TRANSACTIONS, ONE_RECORD, QUEUE,
-    SMALL_BATCHES, TRANSACTIONS,
+    COMMITS, DEFAULT_BASIC_COUNT, END_TO_END, FETCH, IN_STEADY_STATE, KILL_SAFE, MANY_TRANSACTIONS,
+    ONE_RECORD, QUEUE, SMALL_BATCHES, TRANSACTIONS,
 };
-pub(super) use self::catalog::{POWER_SAFE, WORKLOADS};
 use super::client::Client;
 use super::figures::Figure;
 use super::options::CompareArgs;
@@ -80,13 +80,37 @@ pub(super) struct Workload {
 impl Workload {
     /// Returns the title, followed by the conditions that options can change.
     pub(super) fn full_title(&self) -> String {
-        let title = match (self.broker_rtt_ms, self.idle_partitions) {
-            (Some(rtt_ms), _) => format!("{}, {rtt_ms} ms round trip", self.title),
-            (_, Some(count)) => format!("{}, {count} idle partitions", self.title),
-            _ => self.title.to_owned(),
-        };
-        let shape = (self.shape).map(|it| format!(", {} at scale {}", it.file_name, it.scale));
-        title + &shape.unwrap_or_default() + self.steady.map_or("", |_| ", steady state")
+        let mut parts = vec![self.title];
+        if self.has_mode() {
+            let mode = if self.uses_default_mode {
+                "default mode"
+            } else {
+                self.class.name()
+            };
+            parts.extend((!self.options.contains("--class")).then_some(mode));
+            parts.extend((self.setup.node_count() > 1).then_some("three replicas"));
+        }
+        parts.extend(match self.load {
+            Load::Client(Client::Java) => Some("Java client"),
+            Load::Client(Client::Librdkafka) | Load::Backlog => Some("librdkafka"),
+            _ => None,
+        });
+        let conditions = [
+            self.broker_rtt_ms.map(|it| format!("{it} ms round trip")),
+            (self.idle_partitions).map(|it| format!("{it} idle partitions")),
+            (self.shape).map(|it| format!("{} at scale {}", it.file_name, it.scale)),
+        ];
+        parts.extend(conditions.iter().flatten().map(String::as_str));
+        parts.extend(self.steady.map(|_| "steady state"));
+        parts.join(", ")
+    }
+
+    /// Returns whether `class` and `uses_default_mode` select the mode of its runs.
+    pub(super) fn has_mode(&self) -> bool {
+        !matches!(
+            self.load,
+            Load::Idle | Load::IdleWorkers | Load::Members | Load::Scenario(_)
+        )
     }
 
     /// Returns the feature that the reference lacks.
@@ -206,30 +230,51 @@ impl Workload {
 pub(super) fn available(args: &CompareArgs) -> Vec<Workload> {
     match &args.shape {
         Some(file) => shaped::catalog(file, args.scale.unwrap_or(1.0)),
-        None => WORKLOADS.to_vec(),
+        None => {
+            let is_new = |it: &&Workload| WORKLOADS.iter().all(|other| other.name != it.name);
+            Vec::from_iter(
+                BASIC_WORKLOADS
+                    .iter()
+                    .filter(is_new)
+                    .chain(WORKLOADS)
+                    .copied(),
+            )
+        }
     }
 }
 
-/// Returns the workloads that `names` select and those they refer to, in the order of the list.
-pub(super) fn select(
-    available: &[Workload],
-    names: &[String],
-    defaults_to_all: bool,
-) -> Result<Vec<Workload>> {
-    let names = names.iter().map(|name| name.trim());
-    let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+/// Returns the names of `--workloads`, with those that `all` or the lack of any stands for.
+fn requested_names(args: &CompareArgs) -> Vec<String> {
+    let names = args.workloads.iter().map(|it| it.trim().to_owned());
+    let mut names = Vec::from_iter(names.filter(|it| !it.is_empty()));
+    let is_all = names.iter().any(|it| it == "all") || (names.is_empty() && args.update.is_some());
+    names.retain(|it| it != "all");
+    if is_all || names.is_empty() {
+        let mut implied = match &args.shape {
+            Some(_) => available(args),
+            None if args.variants.is_empty() => WORKLOADS.to_vec(),
+            None => BASIC_WORKLOADS.to_vec(),
+        };
+        if !is_all && args.variants.is_empty() {
+            implied.retain(|it| it.is_default);
+        } else if !is_all {
+            implied.truncate(DEFAULT_BASIC_COUNT);
+        }
+        names.extend(implied.iter().map(|it| it.name.to_owned()));
+    }
+    names
+}
+
+/// Returns the workloads of `--workloads` and those they refer to, in the order of the list.
+pub(super) fn select(args: &CompareArgs) -> Result<Vec<Workload>> {
+    let available = available(args);
+    let names = requested_names(args);
     let known: Vec<&str> = available.iter().map(|workload| workload.name).collect();
-    if let Some(name) = names.iter().find(|it| **it != "all" && !known.contains(it)) {
+    if let Some(name) = names.iter().find(|it| !known.contains(&it.as_str())) {
         let known = known.join(", ");
         bail!("unknown workload `{name}`; choose `all` or from {known}");
     }
-    let is_named = |workload: &Workload| {
-        if names.is_empty() {
-            defaults_to_all || workload.is_default
-        } else {
-            names.contains(&"all") || names.contains(&workload.name)
-        }
-    };
+    let is_named = |workload: &Workload| names.iter().any(|it| it == workload.name);
     let is_needed = |workload: &Workload| {
         let refers = |other: &Workload| other.reference == Some(workload.name) && is_named(other);
         is_named(workload) || available.iter().any(refers)

@@ -19,7 +19,7 @@ use ringlog_client::client::{
 use super::command::Figures;
 use super::requests::Cluster;
 use crate::measurement::latency_log::{LatencyLog, LatencySummary};
-use crate::options::quantity;
+use crate::options::rate::Rate;
 use crate::options::seconds;
 use crate::records::payload::PayloadWriter;
 
@@ -27,6 +27,7 @@ use crate::records::payload::PayloadWriter;
 pub(super) const PARTITION_COUNT: u16 = 16;
 
 const RECORD_SIZE: usize = 1024;
+const RECORDS_PER_S_MAX: u64 = 1_000_000;
 
 /// The producer sends a burst of records to one partition at this interval.
 const BURST_INTERVAL: Duration = Duration::from_millis(1);
@@ -40,9 +41,9 @@ pub(super) struct CompactionArgs {
     #[arg(long, value_name = "MB", default_value_t = 1000)]
     #[arg(value_parser = value_parser!(u64).range(8..=100_000))]
     megabytes: u64,
-    /// Records per second of the measured producer, 1 KiB each, with acks=all
-    #[arg(long, value_name = "RECORDS", default_value_t = 20_000)]
-    #[arg(value_parser = |text: &str| quantity::within::<u64>(text, 1..=1_000_000))]
+    /// Rate of the measured producer, with acks=all: records of 1 KiB per second, or bytes such as
+    /// 20MB/s
+    #[arg(long, default_value_t = 20_000, value_parser = records_per_s)]
     rate: u64,
     /// Length of the measurement without compaction: seconds, or a duration such as 5m
     #[arg(long, value_name = "TIME", default_value_t = 5.0, value_parser = seconds)]
@@ -50,6 +51,12 @@ pub(super) struct CompactionArgs {
     /// Length of the warm-up, which is not measured
     #[arg(long, value_name = "TIME", default_value_t = 2.0, value_parser = seconds)]
     warmup_seconds: f64,
+}
+
+fn records_per_s(text: &str) -> Result<u64, String> {
+    let rate = Some(Rate::parse(text)?.records_per_s(RECORD_SIZE));
+    rate.filter(|it| *it <= RECORDS_PER_S_MAX)
+        .ok_or_else(|| format!("must be at most {RECORDS_PER_S_MAX} records per second"))
 }
 
 pub(super) fn dirty_topic(topic: &str) -> String {

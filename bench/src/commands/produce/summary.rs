@@ -5,7 +5,7 @@ use ringlog_client::client::{ClientProperties, ClientRole};
 
 use super::loaded::Loaded;
 use super::{Run, acks_text, class_text, consumed};
-use crate::clients;
+use crate::clients::{self, CreatedTopic};
 use crate::environment::target::Target;
 use crate::load::sizing::Sizing;
 use crate::load::transactions::Commits;
@@ -14,7 +14,7 @@ use crate::measurement::latencies::Latencies;
 use crate::measurement::rate::RateReport;
 use crate::measurement::timeline::{self, SlowestTenth};
 use crate::options::topic::TopicArgs;
-use crate::options::{AckClass, ProduceArgs, ignored};
+use crate::options::{ProduceArgs, ignored};
 use crate::output::explanation::{ClientTail, Explanation};
 use crate::output::report::{CpuReport, ProduceReport, ProduceSettings};
 use crate::records::payload_pool::PayloadPool;
@@ -34,7 +34,18 @@ impl Run<'_> {
             .or(loaded.retention.ended_by.clone())
     }
 
-    pub(super) fn report(&self, target: &Target, loaded: Loaded) -> ProduceReport {
+    /// Warns if the page cache of a broker on this machine can hold a steady run's topic.
+    fn cache_warning(&self, target: &Target, report: &ProduceReport) -> Option<String> {
+        let applies = report.steady.is_some() && target.is_local();
+        retention::cache_warning(self.retained_size().filter(|_| applies)?)
+    }
+
+    pub(super) fn report(
+        &self,
+        target: &Target,
+        topic: CreatedTopic,
+        loaded: Loaded,
+    ) -> ProduceReport {
         let (watched, produced) = (&loaded.watched, &loaded.produced);
         let elapsed_s = produced.elapsed.as_secs_f64();
         let (records, bytes) = (produced.records, produced.bytes);
@@ -56,9 +67,7 @@ impl Run<'_> {
             slowest_tenth: SlowestTenth::of(&produced.record, produced.elapsed, size),
             broker: target.describe(),
             class: class_text(self.args.load.topic.mode(), target),
-            mode: target
-                .class(self.args.load.topic.mode())
-                .map(AckClass::name),
+            mode: topic.mode_name(),
             settings: self.settings.clone(),
             sizing: self.sizing.clone(),
             workload: self.args.workload.clone(),
@@ -89,13 +98,11 @@ impl Run<'_> {
             broker_stages: loaded.stages,
             ..ProduceReport::default()
         };
+        report.warnings.extend(topic.warning());
         if let Some(read) = loaded.consumed {
             consumed::add_to(&mut report, read, &self.topics[0]);
         }
-        if report.steady.is_some() && target.is_local() {
-            let warning = self.retained_size().and_then(retention::cache_warning);
-            report.warnings.extend(warning);
-        }
+        report.warnings.extend(self.cache_warning(target, &report));
         report.explanation = Explanation::new(
             ClientTail::of(&report),
             &report.broker_profiles,
@@ -132,7 +139,7 @@ pub(super) fn settings(
             .0
             .in_flight_max,
         idempotent: producer.is_idempotent,
-        rate: args.rate,
+        rate: args.records_per_s(),
         keys: args.load.keys,
         spread: args.load.spread || is_round_robin,
         ignores_keys: args.load.keys.is_some() && (is_round_robin || ignores_keys),

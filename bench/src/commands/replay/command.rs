@@ -63,15 +63,16 @@ fn on_new_topic(load: &Load<'_>, batch: &Batch) -> Result<Judged<ReplayReport>> 
     let _phase = Phase::start("producing");
     let (args, properties) = (load.args, load.target.properties());
     let topic = format!("ringlog-bench-replay-{}", std::process::id());
-    let factor = clients::create_topic_with(properties, &topic, args.load.partitions, &args.topic)?;
-    clients::delete_topic_after(produce(load, batch, &topic, factor), properties, &topic)
+    let created =
+        clients::create_topic_with(properties, &topic, args.load.partitions, &args.topic)?;
+    clients::delete_topic_after(produce(load, batch, &topic, created), properties, &topic)
 }
 
 fn produce(
     load: &Load<'_>,
     batch: &Batch,
     topic: &str,
-    replication_factor: u16,
+    created: clients::CreatedTopic,
 ) -> Result<Judged<ReplayReport>> {
     let (args, target) = (load.args, load.target);
     let leaders = describe(target.properties(), topic, args.load.partitions)?.leaders;
@@ -85,9 +86,9 @@ fn produce(
     }
     let report = ReplayReport {
         broker: target.describe(),
-        mode: target.class(args.topic.mode()).map(|it| it.name()),
+        mode: created.mode_name(),
         settings: args.load,
-        replication_factor,
+        replication_factor: created.replication_factor,
         topic_config: args.topic.configs(),
         leaders: leaders.len(),
         records_per_batch: batch.record_count,
@@ -96,7 +97,11 @@ fn produce(
         leaves_out: LEAVES_OUT,
         host: host::facts(None),
     };
-    Ok(Judged::new(report, invalid, Vec::new()))
+    Ok(Judged::new(
+        report,
+        invalid,
+        Vec::from_iter(created.warning()),
+    ))
 }
 
 struct TopicState {

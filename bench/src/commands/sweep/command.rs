@@ -1,21 +1,24 @@
 //! The options of `bench sweep`, and its runs.
 
 use anyhow::{Context, Result, ensure};
-use clap::{Args, value_parser};
+use clap::{Arg, Args, value_parser};
 use ringlog_client::client::{Acks, ClientProperties};
 use ringlog_node_cli::parse_seconds;
 
-use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult};
+use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult, disturbances};
 use super::scales;
 use super::search::{End, GROWTH, Limits, Search};
+use super::sizing::SizingReport;
+use crate::agents;
 use crate::base::console::note;
 use crate::base::interrupt::Interrupt;
 use crate::commands::consume;
 use crate::commands::produce;
 use crate::load::producer;
-use crate::load::sizing::PARTITIONS_PER_CPU;
+use crate::load::sizing::{PARTITIONS_PER_CPU, producer_count};
 use crate::options::measuring::BaselineArgs;
 use crate::options::measuring::DiskArgs;
+use crate::options::rate::Rate;
 use crate::options::read_back::ReadBack;
 use crate::options::{
     FormatArgs, LoadArgs, ProduceArgs, ReportArgs, client_count, record_size, seconds,
@@ -26,9 +29,19 @@ use crate::output::report::ProduceReport;
 
 const WORKLOAD_COUNT_MAX: usize = 64;
 const STEP_COUNT_DEFAULT: u32 = 10;
+/// A search from `--rate` can be far from the limit, so it takes larger steps, and more of them.
+const SIZING_GROWTH: f64 = 2.0;
+const SIZING_STEP_COUNT_DEFAULT: u32 = 14;
+/// With `--rate`, a step that the host disturbs runs at most this often.
+const ATTEMPT_COUNT_MAX: usize = 3;
 
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("class", with_several_modes))]
 pub(crate) struct SweepArgs {
+    /// Size this load, in records per second or bytes such as 200MB/s: report whether it meets the
+    /// bound, its headroom, and the resource that runs out first
+    #[arg(long, value_parser = Rate::parse, conflicts_with_all = ["shape", "max_scale"])]
+    rate: Option<Rate>,
     /// The bound for p99 latency: milliseconds, or a duration such as 1s
     #[arg(long, value_name = "TIME", default_value_t = 20.0, value_parser = bound_ms)]
     p99_ms: f64,
@@ -45,32 +58,38 @@ pub(crate) struct SweepArgs {
     )]
     #[arg(value_parser = record_size)]
     record_size: Vec<usize>,
-    /// Numbers of producers, separated by commas. Each has one connection to each broker
+    /// Numbers of producers, separated by commas. Each has one connection to each broker [default:
+    /// 1; with --rate, one per four cores of the load machines]
     #[arg(
         long,
         visible_alias = "connections",
         value_name = "N",
         value_delimiter = ','
     )]
-    #[arg(default_value = "1", value_parser = client_count)]
+    #[arg(value_parser = client_count)]
     producers: Vec<usize>,
     /// Also run a consumer group of this size, and apply the bound to end-to-end latency
     #[arg(long, value_name = "N", value_parser = client_count)]
     consumers: Option<usize>,
-    /// The lowest rate to try, in records per second
-    #[arg(long, value_name = "RECORDS", default_value_t = 100)]
-    #[arg(value_parser = quantity::positive::<u64>, conflicts_with_all = ["shape", "max_scale"])]
-    min_rate: u64,
-    /// The highest rate to try, and the first one [default: start at the rate of a run at full
-    /// speed]
-    #[arg(long, value_name = "RECORDS", value_parser = quantity::parse::<u64>)]
+    /// Run this many such groups, each of which reads every record. Without --consumers, a group
+    /// has as many members as there are producers
+    #[arg(long, value_name = "N", value_parser = client_count)]
     #[arg(conflicts_with_all = ["shape", "max_scale"])]
-    max_rate: Option<u64>,
+    groups: Option<usize>,
+    /// The lowest rate to try, in records per second or bytes such as 1MB/s
+    #[arg(long, value_name = "RATE", default_value = "100", value_parser = Rate::parse)]
+    #[arg(conflicts_with_all = ["shape", "max_scale"])]
+    min_rate: Rate,
+    /// The highest rate to try and, without --rate, the first one [default: start at the rate of a
+    /// run at full speed]
+    #[arg(long, value_name = "RATE", value_parser = Rate::parse)]
+    #[arg(conflicts_with_all = ["shape", "max_scale"])]
+    max_rate: Option<Rate>,
     /// The highest scale of --shape to try [default: 10000]
     #[arg(long, value_name = "FACTOR", value_parser = shape::scale, requires = "shape")]
     #[arg(conflicts_with_all = shape::CONFLICTS)]
     max_scale: Option<f64>,
-    /// The most rates to try for each workload [default: 10, or 14 with --shape]
+    /// The most rates to try for each workload [default: 10, or 14 with --rate or --shape]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=100))]
     max_steps: Option<u32>,
     /// Length of each step's measurement: seconds, or a duration such as 5m
@@ -82,6 +101,13 @@ pub(crate) struct SweepArgs {
     load: LoadArgs,
 }
 
+fn with_several_modes(class: Arg) -> Arg {
+    class.value_delimiter(',').help(
+        "Durability mode of the topic; with --rate, several separated by commas [default: the \
+         broker's]",
+    )
+}
+
 fn bound_ms(text: &str) -> Result<f64, String> {
     let ms = text
         .parse()
@@ -91,21 +117,61 @@ fn bound_ms(text: &str) -> Result<f64, String> {
 }
 
 impl SweepArgs {
-    fn read_back(&self) -> ReadBack {
-        self.consumers
-            .map_or(ReadBack::Never, |count| ReadBack::Concurrently(Some(count)))
+    fn has_consumers(&self) -> bool {
+        self.consumers.or(self.groups).is_some()
+    }
+
+    fn read_back(&self, workload: Workload) -> ReadBack {
+        if !self.has_consumers() {
+            return ReadBack::Never;
+        }
+        let default = workload.producers.min(workload.partitions as usize);
+        ReadBack::Concurrently(Some(self.consumers.unwrap_or(default)))
+    }
+
+    /// Returns the limits of a search, in records of `record_size`.
+    fn limits(&self, record_size: usize) -> Result<Limits> {
+        let records = |rate: Rate| rate.records_per_s(record_size);
+        let min_rate = records(self.min_rate);
+        let max_rate = self.max_rate.map_or(u64::MAX, records);
+        let Some(rate) = self.rate.map(records) else {
+            ensure!(
+                max_rate >= min_rate,
+                "--max-rate is below --min-rate {min_rate}"
+            );
+            return Ok(Limits {
+                min_rate,
+                max_rate,
+                step_count_max: self.max_steps.unwrap_or(STEP_COUNT_DEFAULT),
+                growth: GROWTH,
+            });
+        };
+        ensure!(max_rate >= rate, "--max-rate is below --rate");
+        Ok(Limits {
+            min_rate: min_rate.min(rate),
+            max_rate,
+            step_count_max: self.max_steps.unwrap_or(SIZING_STEP_COUNT_DEFAULT),
+            growth: SIZING_GROWTH,
+        })
+    }
+
+    fn producer_counts(&self) -> Result<Vec<usize>> {
+        if !self.producers.is_empty() {
+            return Ok(self.producers.clone());
+        }
+        let driver = &self.load.driver;
+        Ok(vec![match (self.rate, driver.agents.len()) {
+            (None, _) => 1,
+            (Some(_), 0) => producer_count(1, ringlog_io::available_cpus().len()),
+            (Some(_), agent_count) => producer_count(agent_count, agents::check(driver)?),
+        }])
     }
 
     /// Returns every combination of the lists, after checking the options against each other.
     pub(super) fn workloads(&self) -> Result<Vec<Workload>> {
-        let min_rate = self.min_rate;
-        ensure!(
-            self.max_rate.is_none_or(|it| it >= min_rate),
-            "--max-rate is below --min-rate {min_rate}"
-        );
         ensure!(self.seconds > 0.0, "--seconds must be above 0");
         ensure!(
-            self.load.shape.is_none() || self.producers.len() == 1,
+            self.load.shape.is_none() || self.producers.len() <= 1,
             "with --shape, --producers takes one number"
         );
         let default = [(PARTITIONS_PER_CPU * ringlog_io::available_cpus().len()) as u32];
@@ -114,7 +180,8 @@ impl SweepArgs {
         } else {
             &self.partitions
         };
-        let count = partitions.len() * self.record_size.len() * self.producers.len();
+        let producer_counts = self.producer_counts()?;
+        let count = partitions.len() * self.record_size.len() * producer_counts.len();
         ensure!(
             count <= WORKLOAD_COUNT_MAX,
             "the lists give {count} workloads, but a sweep takes at most {WORKLOAD_COUNT_MAX}"
@@ -122,15 +189,47 @@ impl SweepArgs {
         let mut workloads = Vec::with_capacity(count);
         for &partitions in partitions {
             for &record_size in &self.record_size {
-                self.read_back().check_record_size(record_size)?;
-                workloads.extend(self.producers.iter().map(|&producers| Workload {
+                self.limits(record_size)?;
+                workloads.extend(producer_counts.iter().map(|&producers| Workload {
                     partitions,
                     record_size,
                     producers,
+                    class: None,
                 }));
             }
         }
-        Ok(workloads)
+        for &workload in &workloads {
+            (self.read_back(workload)).check_record_size(workload.record_size)?;
+        }
+        self.in_each_mode(workloads)
+    }
+
+    /// With `--rate`, returns the only workload once for each mode of `--class`.
+    fn in_each_mode(&self, workloads: Vec<Workload>) -> Result<Vec<Workload>> {
+        let classes = &self.load.topic.class;
+        if self.rate.is_none() {
+            ensure!(classes.len() <= 1, "several modes in --class need --rate");
+            return Ok(workloads);
+        }
+        ensure!(
+            workloads.len() == 1,
+            "with --rate, --partitions, --record-size and --producers take one number each"
+        );
+        let mut in_modes = Vec::new();
+        for &class in classes {
+            let workload = Workload {
+                class: Some(class),
+                ..workloads[0]
+            };
+            let name = class.name();
+            ensure!(!in_modes.contains(&workload), "--class has {name} twice");
+            in_modes.push(workload);
+        }
+        Ok(if classes.is_empty() {
+            workloads
+        } else {
+            in_modes
+        })
     }
 }
 
@@ -138,7 +237,7 @@ pub(crate) fn run(args: &SweepArgs) -> Result<()> {
     let workloads = args.workloads()?;
     let properties = args.load.properties()?;
     ensure!(
-        args.consumers.is_some() || producer::options(&properties)?.acks != Acks::None,
+        args.has_consumers() || producer::options(&properties)?.acks != Acks::None,
         "with acks=0 the producers cannot measure latency; add --consumers 1 or change --acks"
     );
     ensure!(
@@ -151,8 +250,9 @@ pub(crate) fn run(args: &SweepArgs) -> Result<()> {
         args,
         properties,
         interrupt: Interrupt::install()?,
-        report: SweepReport::new(args.p99_ms * 1e3, args.seconds, args.consumers),
+        report: SweepReport::new(args.p99_ms * 1e3, args.seconds),
     };
+    sweep.report.is_sizing = args.rate.is_some();
     let mut outcome = Ok(());
     for workload in workloads {
         let mut result = WorkloadResult::new(workload);
@@ -174,8 +274,14 @@ pub(crate) fn run(args: &SweepArgs) -> Result<()> {
         }
     }
     // The steps before an error are still worth reporting.
-    if sweep.report.results.iter().any(|it| !it.steps.is_empty()) {
-        outputs.write(&sweep.report)?;
+    let report = sweep.report;
+    match args.rate {
+        Some(rate) if report.has_steps() || !report.invalid.is_empty() => {
+            let rate = rate.records_per_s(args.record_size[0]);
+            outputs.write(&SizingReport::new(report, rate))?;
+        }
+        None if report.has_steps() => outputs.write(&report)?,
+        _ => {}
     }
     outcome
 }
@@ -192,8 +298,8 @@ impl Sweep<'_> {
     fn search_rates(&mut self, result: &mut WorkloadResult) -> Result<End> {
         let (args, workload) = (self.args, result.workload);
         note(workload);
-        let first_rate = match args.max_rate {
-            Some(rate) => rate,
+        let first_rate = match args.rate.or(args.max_rate) {
+            Some(rate) => rate.records_per_s(workload.record_size),
             None => {
                 let run = self.measure(workload, None, None)?;
                 self.report.describe(&run);
@@ -202,25 +308,39 @@ impl Sweep<'_> {
                 result.full_speed.insert(rate).records_per_s as u64
             }
         };
-        let limits = Limits {
-            min_rate: args.min_rate,
-            max_rate: args.max_rate.unwrap_or(u64::MAX),
-            step_count_max: args.max_steps.unwrap_or(STEP_COUNT_DEFAULT),
-            growth: GROWTH,
-        };
-        let mut search = Search::new(first_rate, limits);
+        let mut search = Search::new(first_rate, args.limits(workload.record_size)?);
         loop {
             let rate = match search.next_rate() {
                 Ok(rate) => rate,
                 Err(end) => return Ok(end),
             };
-            let run = self.measure(workload, Some(rate), None)?;
+            let run = self.measure_step(workload, rate)?;
             self.report.describe(&run);
+            if self.disturbance(&run).is_some() {
+                return Ok(End::Invalid);
+            }
             let step = Step::new(rate, &run, self.report.p99_bound_us);
             note(format!("  {step}"));
             search.record(rate, step.verdict == Verdict::Passed);
             result.add(step, run);
         }
+    }
+
+    /// Returns why a step of a search from `--rate` does not count.
+    fn disturbance(&self, run: &ProduceReport) -> Option<String> {
+        self.args.rate.and(disturbances(run).pop())
+    }
+
+    /// Returns the first run that counts, or the last attempt.
+    fn measure_step(&self, workload: Workload, rate: u64) -> Result<ProduceReport> {
+        for _ in 1..ATTEMPT_COUNT_MAX {
+            let run = self.measure(workload, Some(rate), None)?;
+            match self.disturbance(&run) {
+                Some(reason) => note(format!("  invalid: {reason}")),
+                None => return Ok(run),
+            }
+        }
+        self.measure(workload, Some(rate), None)
     }
 
     /// Searches for the highest scale of `--shape`, and adds each step to `result`.
@@ -264,13 +384,15 @@ impl Sweep<'_> {
         rate: Option<u64>,
         scale: Option<f64>,
     ) -> Result<ProduceReport> {
+        let mut load = self.args.load.clone();
+        load.topic.class = Vec::from_iter(workload.class.or(load.topic.class()));
         let args = ProduceArgs {
-            load: self.args.load.clone(),
+            load,
             partitions: Some(workload.partitions),
             record_size: workload.record_size,
             producers: Some(workload.producers),
             find_producers: false,
-            rate,
+            rate: rate.map(Rate::Records),
             transaction_ms: None,
             transaction_records: None,
             scale,
@@ -288,8 +410,9 @@ impl Sweep<'_> {
             baseline: BaselineArgs::default(),
             workload: None,
             backlog_size: None,
+            groups: self.args.groups,
         };
-        let read_back = self.args.read_back();
+        let read_back = self.args.read_back(workload);
         let mut run = produce::measure(&args, read_back, &self.properties, &self.interrupt)?;
         ensure!(!self.interrupt.is_set(), "interrupted");
         if let Some(verified) = &run.verified {

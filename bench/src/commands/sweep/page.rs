@@ -18,7 +18,16 @@ impl Report for SweepReport {
         let mut page = sections::new_page("Highest rate under a latency bound", &facts);
         page.verdict(&self.invalid, &self.warnings);
         self.summary(&mut page)?;
-        self.search_section(&mut page)?;
+        self.search_sections(&mut page)?;
+        self.setup_sections(&mut page);
+        Ok(page)
+    }
+}
+
+impl SweepReport {
+    /// Adds the steps, and the details of the runs that decided each result.
+    pub(super) fn search_sections(&self, page: &mut Page) -> Result<()> {
+        self.steps_section(page)?;
         page.heading("At each workload's rate");
         page.paragraph("Each line is the highest step that passed or, if none did, the last one.");
         let curves = self.run_series(|run| {
@@ -39,28 +48,31 @@ impl Report for SweepReport {
                 run_text(result, run),
                 run.explanation.text
             ));
-            sections::broker_time(&mut page, &run.broker_profiles, &run.broker_stages)?;
+            sections::broker_time(page, &run.broker_profiles, &run.broker_stages)?;
         }
-        let mut facts = vec![("Broker", self.broker.clone())];
-        facts.push(("Durability", mode_text(self.mode).to_owned()));
+        Ok(())
+    }
+
+    pub(super) fn setup_sections(&self, page: &mut Page) {
+        let mut facts = vec![
+            ("Broker", self.broker.clone()),
+            ("Broker version", self.broker_version_text().to_owned()),
+            ("Version of bench", self.bench_version.to_owned()),
+        ];
+        facts.extend(self.mode.map(|it| ("Durability", it.to_owned())));
         facts.extend(sections::topic_fact(
             self.replication_factor,
             &self.settings.topic_config,
         ));
         facts.extend(sections::producer_facts(&self.settings));
-        facts.extend(
-            self.consumers
-                .map(|count| ("Consumers", format!("{count} in one group"))),
-        );
+        let read = self.featured().and_then(|(_, run)| run.end_to_end.as_ref());
+        facts.extend(read.map(|it| ("Consumers", it.consumers_text())));
         facts.extend(self.assumptions().iter().map(|it| ("Assumed", it.clone())));
         facts.push(("Each step", format!("{} s", self.step_s)));
-        sections::settings(&mut page, facts);
-        sections::host(&mut page, &self.host);
-        Ok(page)
+        sections::settings(page, facts);
+        sections::host(page, &self.host);
     }
-}
 
-impl SweepReport {
     fn summary(&self, page: &mut Page) -> Result<()> {
         for text in self.results.iter().filter_map(WorkloadResult::scale_text) {
             page.paragraph(&format!("Within the bound, {text}."));
@@ -108,7 +120,7 @@ impl SweepReport {
         Ok(())
     }
 
-    fn search_section(&self, page: &mut Page) -> Result<()> {
+    fn steps_section(&self, page: &mut Page) -> Result<()> {
         page.heading("Search");
         let kind = self.settings.shape.as_ref().map_or("fixed", |_| "scaled");
         page.paragraph(&format!(

@@ -1,18 +1,25 @@
 //! The result of a sweep, as text and as JSON.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
+use std::time::SystemTime;
 
 use ringlog_node_cli::units::{duration, number, plural, thousands};
 
 use super::search::End;
+use super::sizing::Shortage;
 use crate::environment::host::HostFacts;
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::rate::RateReport;
+use crate::options::AckClass;
+use crate::output::report::sections::date_text;
 use crate::output::report::{
     ACHIEVED_SHARE_MIN, ProduceReport, ProduceSettings, explanation_lines, host_lines, line,
     mode_text, topic_lines, warning_lines, wrapped_lines,
 };
 use crate::output::validity;
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// One combination of the swept options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
@@ -20,6 +27,9 @@ pub(super) struct Workload {
     pub(super) partitions: u32,
     pub(super) record_size: usize,
     pub(super) producers: usize,
+    /// Set only with `--rate`.
+    #[serde(skip)]
+    pub(super) class: Option<AckClass>,
 }
 
 impl Workload {
@@ -30,6 +40,7 @@ impl Workload {
             partitions: partitions.sum::<usize>() as u32,
             record_size: run.settings.record_size,
             producers: run.settings.producers,
+            class: None,
         }
     }
 }
@@ -38,6 +49,9 @@ impl Display for Workload {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (partitions, size, producers) = (self.partitions, self.record_size, self.producers);
         let (a, b) = (plural(partitions == 1), plural(producers == 1));
+        if let Some(class) = self.class {
+            write!(f, "{}, ", class.name())?;
+        }
         write!(
             f,
             "{partitions} partition{a}, {size} B, {producers} producer{b}"
@@ -89,19 +103,22 @@ pub(super) struct Step {
 
 impl Step {
     pub(super) fn new(offered_per_s: u64, run: &ProduceReport, bound_us: f64) -> Step {
-        let (mut rate, mut latency_us) = (&run.rate, run.record_us);
+        let mut records_per_s = run.rate.records_per_s;
+        let mut mb_per_s = run.rate.mb_per_s;
+        let mut latency_us = run.record_us;
         if let Some(read) = &run.end_to_end {
             latency_us = read.end_to_end_us;
-            if read.consumed.records_per_s < rate.records_per_s {
-                rate = &read.consumed;
-            }
+            // Every group reads every record.
+            let group_count = read.groups.max(1) as f64;
+            records_per_s = records_per_s.min(read.consumed.records_per_s / group_count);
+            mb_per_s = mb_per_s.min(read.consumed.mb_per_s / group_count);
         }
-        let is_achieved = rate.records_per_s >= ACHIEVED_SHARE_MIN * offered_per_s as f64;
+        let is_achieved = records_per_s >= ACHIEVED_SHARE_MIN * offered_per_s as f64;
         Step {
             scale: None,
             offered_per_s,
-            records_per_s: rate.records_per_s,
-            mb_per_s: rate.mb_per_s,
+            records_per_s,
+            mb_per_s,
             latency_us,
             verdict: Verdict::of(is_achieved, latency_us.p99, bound_us),
         }
@@ -152,12 +169,15 @@ pub(super) struct WorkloadResult {
     /// The highest step that passed.
     pub(super) highest: Option<Step>,
     pub(super) ended_by: End,
-    /// `None` with `--max-rate` or `--shape`.
+    /// `None` with `--rate`, `--max-rate` or `--shape`.
     pub(super) full_speed: Option<RateReport>,
     /// In the order in which they ran.
     pub(super) steps: Vec<Step>,
     /// The whole report of `highest` or, if no step passed, of the last one.
     pub(super) run: Option<ProduceReport>,
+    /// One for each step that failed.
+    #[serde(skip)]
+    pub(super) shortages: Vec<Shortage>,
 }
 
 impl WorkloadResult {
@@ -169,6 +189,7 @@ impl WorkloadResult {
             full_speed: None,
             steps: Vec::new(),
             run: None,
+            shortages: Vec::new(),
         }
     }
 
@@ -176,6 +197,9 @@ impl WorkloadResult {
     pub(super) fn add(&mut self, step: Step, run: ProduceReport) {
         self.steps.push(step);
         let has_passed = step.verdict == Verdict::Passed;
+        if !has_passed {
+            self.shortages.push(Shortage::of(&step, &run));
+        }
         if has_passed || self.highest.is_none() {
             self.run = Some(run);
             self.highest = has_passed.then_some(step);
@@ -189,10 +213,7 @@ impl WorkloadResult {
             (End::Converged | End::MinRate, Some(Verdict::OverBound)) => "latency",
             (End::Converged | End::MinRate, _) => "throughput",
             (End::MaxRate, _) if self.steps.iter().any(|it| it.scale.is_some()) => "--max-scale",
-            (End::MaxRate, _) => "--max-rate",
-            (End::MaxSteps, _) => "--max-steps",
-            (End::Interrupted, _) => "Ctrl-C",
-            (End::Failed, _) => "an error",
+            (end, _) => end.text(),
         }
     }
 
@@ -248,6 +269,11 @@ pub(super) const COLUMNS: [&str; 9] = [
 #[derive(Debug, Default, serde::Serialize)]
 pub(super) struct SweepReport {
     pub(super) invalid: Vec<String>,
+    /// When the sweep began.
+    pub(super) date: String,
+    pub(super) bench_version: &'static str,
+    /// `None` unless the brokers are Ringlog's, and were started or returned metrics.
+    pub(super) broker_version: Option<String>,
     pub(super) broker: String,
     pub(super) mode: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -256,22 +282,45 @@ pub(super) struct SweepReport {
     /// `record` or `end_to_end`: a key of a run's `percentile_curves`.
     pub(super) bounded_latency: &'static str,
     pub(super) step_s: f64,
+    /// Of each group.
     pub(super) consumers: Option<usize>,
+    pub(super) groups: Option<usize>,
     pub(super) results: Vec<WorkloadResult>,
     pub(super) host: HostFacts,
     pub(super) warnings: Vec<String>,
     /// Of any run; the swept ones differ between runs.
     #[serde(skip)]
     pub(super) settings: ProduceSettings,
+    /// Set with `--rate`, which reports clients that starve the broker as the limit.
+    #[serde(skip)]
+    pub(super) is_sizing: bool,
+}
+
+/// Returns the ways in which the host has disturbed a run.
+pub(super) fn disturbances(run: &ProduceReport) -> Vec<String> {
+    let others = validity::other_programs(&run.cpu, run.rate.elapsed_s);
+    Vec::from_iter(
+        validity::steal(run.cpu.steal_percent)
+            .into_iter()
+            .chain(others),
+    )
+}
+
+fn broker_version(run: &ProduceReport) -> Option<String> {
+    let mut versions = BTreeSet::from_iter(run.nodes.iter().filter_map(|it| it.version.as_deref()));
+    versions.extend((!run.is_external).then_some(VERSION));
+    let text = Vec::from_iter(versions).join(", ");
+    (!text.is_empty()).then(|| format!("Ringlog {text}"))
 }
 
 impl SweepReport {
-    pub(super) fn new(p99_bound_us: f64, step_s: f64, consumers: Option<usize>) -> SweepReport {
+    pub(super) fn new(p99_bound_us: f64, step_s: f64) -> SweepReport {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         SweepReport {
+            date: date_text(now.as_secs()),
+            bench_version: VERSION,
             p99_bound_us,
-            bounded_latency: consumers.map_or("record", |_| "end_to_end"),
             step_s,
-            consumers,
             ..SweepReport::default()
         }
     }
@@ -279,18 +328,19 @@ impl SweepReport {
     /// Takes from a run what applies to the whole sweep.
     pub(super) fn describe(&mut self, run: &ProduceReport) {
         (self.broker, self.mode) = (run.broker.clone(), run.mode);
+        self.broker_version = broker_version(run);
         self.replication_factor = run.replication_factor;
+        let read = run.end_to_end.as_ref();
+        self.bounded_latency = read.map_or("record", |_| "end_to_end");
+        self.consumers = read.map(|it| it.consumers);
+        self.groups = read.map(|it| it.groups);
         (self.host, self.settings) = (run.host.clone(), run.settings.clone());
         // A step that misses its rate is a result here, not a reason to warn.
         let warnings = run.warnings.iter().filter(|it| !run.invalid.contains(it));
         // The run at full speed only chooses the first step.
         let starved = run.settings.rate.and(validity::starved_broker(run));
-        let invalid = Vec::from_iter(
-            validity::steal(run.cpu.steal_percent)
-                .into_iter()
-                .chain(validity::other_programs(&run.cpu, run.rate.elapsed_s))
-                .chain(starved),
-        );
+        let mut invalid = disturbances(run);
+        invalid.extend(starved.filter(|_| !self.is_sizing));
         let cut = run.ended_by.as_ref();
         let cut = cut.map(|reason| format!("some runs were shortened by {reason}"));
         for warning in warnings.cloned().chain(cut).chain(invalid.clone()) {
@@ -303,6 +353,14 @@ impl SweepReport {
                 self.warnings.push(warning);
             }
         }
+    }
+
+    pub(super) fn has_steps(&self) -> bool {
+        self.results.iter().any(|it| !it.steps.is_empty())
+    }
+
+    pub(super) fn broker_version_text(&self) -> &str {
+        self.broker_version.as_deref().unwrap_or("unknown version")
     }
 
     pub(super) fn bound_text(&self) -> String {

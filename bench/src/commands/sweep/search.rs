@@ -29,6 +29,23 @@ pub(super) enum End {
     Interrupted,
     /// A run ended with an error.
     Failed,
+    /// The host disturbed every attempt at a step.
+    Invalid,
+}
+
+impl End {
+    /// Names what has ended the search.
+    pub(super) fn text(self) -> &'static str {
+        match self {
+            End::Converged => "the bound",
+            End::MaxRate => "--max-rate",
+            End::MinRate => "--min-rate",
+            End::MaxSteps => "--max-steps",
+            End::Interrupted => "Ctrl-C",
+            End::Failed => "an error",
+            End::Invalid => "invalid runs",
+        }
+    }
 }
 
 /// Brackets the limit, then bisects on a logarithmic scale.

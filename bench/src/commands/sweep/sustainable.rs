@@ -10,6 +10,7 @@ use crate::base::interrupt::Interrupt;
 use crate::commands::consume;
 use crate::commands::produce;
 use crate::options::ProduceArgs;
+use crate::options::rate::Rate;
 use crate::options::read_back::ReadBack;
 use crate::output::report::ACHIEVED_SHARE_MIN;
 
@@ -30,7 +31,7 @@ pub(crate) fn sustainable_rate(
 ) -> Result<u64> {
     let mut trial = args.trial(TRIAL_SECONDS_MAX);
     let mut achieved_at = |rate: Option<u64>| {
-        trial.rate = rate;
+        trial.rate = rate.map(Rate::Records);
         let run = produce::measure(&trial, read_back, properties, interrupt)?;
         ensure!(!interrupt.is_set(), "interrupted");
         if let Some(verified) = &run.verified {

@@ -1,8 +1,10 @@
 use clap::Parser;
+use ringlog_broker::profile::Resource;
 
-use super::report::{Step, Verdict, Workload, WorkloadResult};
+use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult};
 use super::scales;
 use super::search::{End, GROWTH, Limits, PRECISION, Search};
+use super::sizing::{ModeResult, Outcome, SizingReport};
 use crate::commands::cli::{Cli, Command};
 use crate::load::end_to_end::EndToEndReport;
 use crate::output::report::ProduceReport;
@@ -34,6 +36,7 @@ fn sweep(
         partitions: 1,
         record_size: 100,
         producers: 1,
+        class: None,
     });
     result.ended_by = loop {
         let rate = match search.next_rate() {
@@ -245,8 +248,18 @@ fn the_lists_are_combined_and_checked() {
     let grid = workloads("--partitions 1,8 --record-size 100,200,300 --connections 1,4").unwrap();
     assert_eq!(grid.len(), 12);
     assert_eq!(grid[11].to_string(), "8 partitions, 300 B, 4 producers");
+    let modes = workloads("--rate 5 --partitions 8 --producers 2 --class k,p").unwrap();
+    let name = |mode| format!("{mode}, 8 partitions, 1024 B, 2 producers");
+    let names = Vec::from_iter(modes.iter().map(ToString::to_string));
+    assert_eq!(names, ["kill-safe", "power-safe"].map(name));
     for (options, words) in [
         ("--max-rate 50", "below --min-rate 100"),
+        ("--max-rate 1MB/s --min-rate 2k", "below --min-rate 2000"),
+        ("--rate 2MB/s --max-rate 1k", "below --rate"),
+        ("--rate 1k --partitions 1,2", "one number each"),
+        ("--rate 1k --class p,k,p", "power-safe twice"),
+        ("--class p,k", "need --rate"),
+        ("--groups 2 --record-size 30", "at least 36"),
         ("--seconds 0", "above 0"),
         ("--consumers 1 --record-size 100,30", "at least 36"),
         (
@@ -256,5 +269,86 @@ fn the_lists_are_combined_and_checked() {
     ] {
         let error = workloads(options).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
+    }
+}
+
+#[test]
+fn every_group_must_read_at_the_offered_rate() {
+    for (consumed_per_s, verdict) in [
+        (3000.0, Verdict::Passed),
+        (2000.0, Verdict::RateNotAchieved),
+    ] {
+        let mut run = run(1000, 1000.0, 1e3);
+        let read = run.end_to_end.insert(EndToEndReport::default());
+        read.groups = 3;
+        read.consumed.records_per_s = consumed_per_s;
+        assert_eq!(Step::new(1000, &run, BOUND_US).verdict, verdict);
+    }
+}
+
+/// Sizes 10,000 records/s on a broker that meets the bound up to `limit`. From `used_up_from`, a
+/// core is busy: that of a producer, or else that of a shard.
+fn size(limit: u64, used_up_from: u64, is_producer: bool) -> WorkloadResult {
+    let limits = Limits {
+        growth: 2.0,
+        ..LIMITS
+    };
+    sweep(10_000, limits, |rate| {
+        let mut run = run(rate, 1e9, if rate <= limit { 1e3 } else { 1e6 });
+        run.settings.rate = Some(rate);
+        run.rate.elapsed_s = 5.0;
+        run.rate.records = 5 * rate;
+        let share = if rate >= used_up_from { 0.99 } else { 0.3 };
+        if is_producer {
+            run.busiest_threads.producer_share = share;
+        } else {
+            run.busiest_threads.shard_share = Some(share);
+        }
+        run
+    })
+}
+
+#[test]
+fn a_resource_is_named_only_if_a_step_near_the_limit_used_it_up() {
+    use Outcome::{Fails, Passes, Undecided};
+    use Resource::{ClientCores, Shard, Unknown};
+    for (limit, used_up_from, is_producer, expected) in [
+        (30_000, 25_000, false, (Passes, Shard, false)),
+        (30_000, 40_000, false, (Passes, Shard, false)),
+        (30_000, u64::MAX, false, (Passes, Unknown, false)),
+        (30_000, 25_000, true, (Passes, ClientCores, true)),
+        (30_000, 40_000, true, (Passes, Unknown, false)),
+        (6000, 5000, false, (Fails, Shard, false)),
+        (1000, 10_000, false, (Fails, Unknown, false)),
+        (6000, 5000, true, (Undecided, ClientCores, true)),
+    ] {
+        let result = ModeResult::of(&size(limit, used_up_from, is_producer));
+        let resource = result.runs_out.as_ref().unwrap().resource;
+        let found = (result.outcome, resource, result.headroom_is_lower_bound);
+        assert_eq!(found, expected, "{result:?}");
+        let share = 10_000.0 * result.headroom.unwrap() / limit as f64;
+        assert!((1.0 / PRECISION..1.001).contains(&share), "{result:?}");
+    }
+}
+
+#[test]
+fn the_text_of_a_sizing_has_at_most_twelve_lines() {
+    let mut report = SweepReport::new(BOUND_US, 5.0);
+    report.results = vec![size(20_000, 0, false), size(0, u64::MAX, false)];
+    report.invalid = vec!["steal\ntime".to_owned()];
+    report.warnings = vec!["a warning".to_owned(); 9];
+    let text = SizingReport::new(report, 10_000).to_string();
+    assert!(
+        text.starts_with("INVALID") && text.split('\n').count() == 12,
+        "{text}"
+    );
+    for part in [
+        "(6 more with --json",
+        "PASSES with a p99 of 1 ms; headroom 2x (2 MB/s)",
+        "the core of a shard: 99 % busy",
+        "FAILS with a p99 of 1 s; no rate passed",
+        "at 0.01 MB/s, unknown;",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
     }
 }

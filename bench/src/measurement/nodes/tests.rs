@@ -39,6 +39,7 @@ fn totals_cover_all_nodes() {
     assert_eq!(before.capacity(), Some(expected));
     let usage = before.until(&readings(&[page(1, 110), page(2, 14)]), 10.0);
     assert_eq!((usage.busy_cores, usage.warnings.len()), (Some(4.0), 0));
+    assert_eq!(usage.nodes[1].version.as_deref(), Some("1"));
     assert_eq!(
         usage.nodes[1].to_string(),
         "4 cores, 1 GiB, 2 shards; used 2.00 cores; busiest shard 50 %"

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::fields::{Fields, boolean, integer};
 use crate::base::input_file;
+use crate::options::rate::Rate;
 use crate::options::read_back::ReadBack;
 use crate::options::{CLIENT_COUNT_MAX, DAYS_MAX, ProduceArgs};
 use crate::records::payload::STAMPED_SIZE_MIN;
@@ -141,7 +142,9 @@ fn apply_schedule(fields: &Fields, args: &mut ProduceArgs) -> Result<Vec<&'stati
     let backlog_gib = fields.get("consumerBacklogSizeGB", integer(0..=JAVA_INT_MAX))?;
     let minutes = fields.require("testDurationMinutes", integer(1..=MINUTES_MAX))?;
     let warmup_minutes = fields.get("warmupDurationMinutes", integer(0..=MINUTES_MAX))?;
-    args.rate = args.rate.or((rate > 0).then_some(rate as u64));
+    args.rate = args
+        .rate
+        .or((rate > 0).then_some(Rate::Records(rate as u64)));
     args.backlog_size = args
         .backlog_size
         .or(backlog_gib.map(|it| (it as u64) << 30));

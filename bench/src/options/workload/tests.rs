@@ -60,7 +60,7 @@ fn fields_become_options() {
         let (args, read_back) = load(yaml, "").unwrap();
         assert_eq!(read_back, ReadBack::Concurrently(Some(4)));
         assert_eq!((args.producers, args.partitions), (Some(6), Some(5)));
-        assert_eq!((args.rate, args.record_size), (Some(12_000), 64));
+        assert_eq!((args.records_per_s(), args.record_size), (Some(12_000), 64));
         assert_eq!((args.seconds(), args.load.warmup_seconds()), (120.0, 60.0));
         assert_eq!((args.topic_count(), args.group_count()), (3, 2));
         assert_eq!(args.load.keys, None);
@@ -89,7 +89,7 @@ fn keys_and_random_payloads_follow_the_file() {
 #[test]
 fn options_replace_the_schedule_and_are_reported() {
     let (args, _) = load(&with("producerRate: 0"), "--rate 1k --seconds 3").unwrap();
-    assert_eq!((args.rate, args.seconds()), (Some(1000), 3.0));
+    assert_eq!((args.records_per_s(), args.seconds()), (Some(1000), 3.0));
     let text = args.workload.unwrap().to_string();
     assert!(text.ends_with("(changed by --rate, --seconds)"), "{text}");
 }

@@ -8,6 +8,8 @@ fn run(rates: &[f64]) -> Value {
     let mean = rates.iter().sum::<f64>() / rates.len() as f64;
     json!({
         "settings": {"rate": null, "partitions": 4, "warmup_s": 1},
+        "consumers": null,
+        "groups": null,
         "rate": {"mb_per_s": mean},
         "record_us": {"p50": 100.0, "p99": 1000.0},
         "timeline": timeline,
@@ -20,6 +22,7 @@ fn compare(saved: &[Value], current: &Value) -> Result<Vec<Change>> {
         runs: runs.collect(),
         tolerance: 0.1,
     };
+    baseline.check_load(current)?;
     baseline.compare(current)
 }
 
@@ -73,6 +76,7 @@ fn a_saved_run_of_another_load_is_rejected() {
     let partitions = error(|it| it["settings"]["partitions"] = json!(8));
     assert!(partitions.contains("`partitions` is 8, but this run's is 4"));
     assert!(error(|it| it["consumers"] = json!(1)).contains("`consumers`"));
+    assert!(error(|it| it["groups"] = json!(3)).contains("`groups`"));
     assert!(error(|it| it["settings"] = json!([])).contains("another load"));
     assert!(error(|it| it["rate"] = json!(7)).contains("has no produced"));
 }
@@ -90,4 +94,25 @@ fn replication_factors_must_match_unless_an_earlier_release_omitted_one() {
         current["broker"] = json!(broker);
         assert_eq!(compare(&[saved], &current).is_ok(), is_accepted, "{broker}");
     }
+}
+
+#[test]
+fn a_saved_run_without_a_mode_matches_only_the_default_of_an_external_broker() {
+    let mut saved = run(&[100.0]);
+    saved["class"] = json!("not known");
+    for (class, is_accepted) in [("not known", true), ("P", false)] {
+        let mut current = run(&[100.0]);
+        current["class"] = json!(class);
+        current["mode"] = json!("power-safe");
+        let compared = compare(std::slice::from_ref(&saved), &current);
+        assert_eq!(compared.is_ok(), is_accepted, "{class}");
+    }
+}
+
+#[test]
+fn an_invalid_run_is_not_compared() {
+    let mut current = run(&[100.0]);
+    current["invalid"] = json!(["steal time"]);
+    let error = compare(&[run(&[100.0])], &current).unwrap_err();
+    assert!(error.to_string().ends_with("--baseline: steal time"));
 }

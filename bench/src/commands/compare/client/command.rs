@@ -20,6 +20,7 @@ use crate::environment::host::BrokerCpu;
 use crate::measurement::disk_bytes::DiskMeter;
 use crate::options::measuring::DiskArgs;
 use crate::options::quantity;
+use crate::options::rate::Rate;
 use crate::options::{AckClass, seconds};
 use crate::output::report::ACHIEVED_SHARE_MIN;
 use crate::output::validity::{self, Judged};
@@ -61,9 +62,9 @@ pub(crate) struct ClientArgs {
     /// Switch partitions after every record
     #[arg(long)]
     pub(super) spread: bool,
-    /// Records per second; required for java [default: full speed]
-    #[arg(long, value_name = "RECORDS", value_parser = quantity::positive::<u64>)]
-    pub(super) rate: Option<u64>,
+    /// Records per second, or bytes such as 20MB/s; required for java [default: full speed]
+    #[arg(long, value_parser = Rate::parse, required_if_eq("client", "java"))]
+    rate: Option<Rate>,
     /// Length of the measurement: seconds, or a duration such as 5m
     #[arg(long, value_name = "TIME", default_value_t = 10.0, value_parser = seconds)]
     pub(super) seconds: f64,
@@ -84,6 +85,9 @@ pub(crate) struct ClientArgs {
     /// twice, and the second run is measured
     #[arg(long, conflicts_with = "read_twice", requires = "rate")]
     tail: bool,
+    /// Keep the topic
+    #[arg(long)]
+    keep: bool,
     /// Take ProducerPerformance from this Kafka installation if it has the required version
     #[arg(long, value_name = "DIR")]
     pub(super) kafka_jars: Option<PathBuf>,
@@ -92,6 +96,17 @@ pub(crate) struct ClientArgs {
 }
 
 impl ClientArgs {
+    /// Returns `None` at full speed.
+    pub(super) fn records_per_s(&self) -> Option<u64> {
+        (self.rate).map(|it| it.records_per_s(self.record_size as usize))
+    }
+
+    fn acks(&self) -> &str {
+        let mut properties = self.properties.iter().rev();
+        let acks = properties.find_map(|it| it.strip_prefix("acks="));
+        acks.filter(|it| *it != "-1").unwrap_or("all")
+    }
+
     pub(super) fn record_count_max(&self) -> u64 {
         (self.max_bytes / self.record_size).min(self.records.unwrap_or(u64::MAX))
     }
@@ -128,9 +143,14 @@ pub(crate) fn run(args: &ClientArgs) -> Result<()> {
         &args.bootstrap_server,
     );
     let topic = format!("{TOPIC_PREFIX}-client-{}", std::process::id());
-    clients::create_topic(&admin, &topic, args.partitions.into(), args.class)?;
-    let report = measure(args, &topic, &interrupt);
-    let report = clients::delete_topic_after(report, &admin, &topic)?;
+    let created = clients::create_topic(&admin, &topic, args.partitions.into(), args.class)?;
+    let mut report = match measure(args, &topic, &interrupt) {
+        Ok(report) if args.keep => report,
+        outcome => clients::delete_topic_after(outcome, &admin, &topic)?,
+    };
+    report.figures["mode"] = json!(created.mode_name());
+    report.figures["kept"] = json!(args.keep.then(|| format!("topic {topic}")));
+    report.warnings.extend(created.warning());
     console::print(&(serde_json::to_string_pretty(&report)? + "\n"))
 }
 
@@ -156,14 +176,16 @@ fn measure(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> Result<Judg
         "nothing was measured after the warm-up; increase --seconds, --records or --max-bytes"
     );
     let disk = disk.map(|it| it.finish(count * args.record_size, interrupt));
-    let share = args.rate.map(|target| rate.records_per_s / target as f64);
+    let share = args
+        .records_per_s()
+        .map(|target| rate.records_per_s / target as f64);
     let shortfall = share.filter(|share| *share < ACHIEVED_SHARE_MIN);
     let warning =
         |share: f64| format!("the producer reached only {:.0} % of --rate", 100.0 * share);
     let is_full = count >= args.max_bytes / args.record_size;
     let mut report = json!({
         "client": produced.client,
-        "mode": args.class.map(AckClass::name),
+        "acks": args.acks(),
         "rate": rate,
         "cpu": cpu,
         "record_us": produced.record_us,

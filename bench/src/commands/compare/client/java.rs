@@ -17,7 +17,9 @@ const TIME_FACTOR: f64 = 20.0;
 const EXTRA_TIME_MAX: Duration = Duration::from_secs(120);
 
 pub(super) fn produce(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> Result<Produced> {
-    let rate = args.rate.context("the Java client needs --rate")?;
+    let rate = args
+        .records_per_s()
+        .context("the Java client needs --rate")?;
     let count_in = |seconds: f64| ((seconds * rate as f64) as u64).max(1);
     let warmup_count = count_in(args.warmup_seconds);
     let count = warmup_count.saturating_add(count_in(args.seconds));

@@ -200,7 +200,7 @@ pub(super) fn produce(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> 
             break;
         }
         let due = args
-            .rate
+            .records_per_s()
             .map_or(u64::MAX, |it| (seconds * it as f64) as u64);
         let burst_end = sent + BURST_COUNT_MAX;
         while sent < burst_end.min(due).min(count_max) && producer.send(partition(sent))? {

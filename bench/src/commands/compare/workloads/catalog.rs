@@ -1,11 +1,11 @@
-//! The named workloads.
+//! The named workloads. A title leaves out the mode, the replicas and the client.
 
 use super::{AckClass, Client, Figure, Load, Scenario, Setup, Workload};
 use crate::commands::compare::setup::FEW_SHARD_COUNT;
 
 pub(in crate::commands::compare) const POWER_SAFE: Workload = Workload {
     name: "power-safe",
-    title: "Power-safe",
+    title: "128 KiB batches",
     load: Load::Produce,
     class: AckClass::P,
     setup: Setup::Open,
@@ -24,29 +24,27 @@ pub(in crate::commands::compare) const POWER_SAFE: Workload = Workload {
 
 pub(super) const KILL_SAFE: Workload = Workload {
     name: "kill-safe",
-    title: "Kill-safe",
     class: AckClass::K,
     ..POWER_SAFE
 };
 
 pub(super) const SMALL_BATCHES: Workload = Workload {
     name: "kill-safe-16k",
-    title: "Kill-safe, 16 KiB batches",
+    title: "16 KiB batches",
     options: "--partitions 16 --batch-size 16384",
     ..KILL_SAFE
 };
 
 pub(super) const ONE_RECORD: Workload = Workload {
     name: "kill-safe-single",
-    title: "Kill-safe, one record at a time",
+    title: "One record at a time",
     load: Load::Latency,
     options: "--record-size 100",
     figures: &[Figure::AcknowledgedP50Ms, Figure::AcknowledgedP99Ms],
     ..KILL_SAFE
 };
 
-/// 19,532 records of 1 KiB are 20 MB.
-const AT_20_MB_PER_S: &str = "--partitions 16 --rate 19532";
+const AT_20_MB_PER_S: &str = "--partitions 16 --rate 20MB/s";
 
 const AT_FIXED_RATE: &[Figure] = &[
     Figure::BatchP50Ms,
@@ -57,9 +55,24 @@ const AT_FIXED_RATE: &[Figure] = &[
     Figure::DiskBytesPerByte,
 ];
 
+const FIXED_RATE: Workload = Workload {
+    name: "kill-safe-20mb",
+    title: "20 MB/s",
+    options: AT_20_MB_PER_S,
+    figures: AT_FIXED_RATE,
+    ..KILL_SAFE
+};
+
+const SMALL_RECORDS: Workload = Workload {
+    name: "kill-safe-100b",
+    title: "100-byte records",
+    options: "--partitions 16 --record-size 100",
+    ..KILL_SAFE
+};
+
 const POWER_SAFE_KEYED: Workload = Workload {
     name: "power-safe-keyed",
-    title: "Power-safe, keyed, 10,000 records/s",
+    title: "Keyed, 10,000 records/s",
     options: "--partitions 100 --keys 100000 --rate 10000 --linger-ms 1",
     figures: AT_FIXED_RATE,
     ..POWER_SAFE
@@ -67,7 +80,7 @@ const POWER_SAFE_KEYED: Workload = Workload {
 
 pub(super) const END_TO_END: Workload = Workload {
     name: "e2e",
-    title: "Kill-safe, 20 MB/s to a consumer group",
+    title: "20 MB/s to a consumer group",
     load: Load::EndToEnd,
     options: AT_20_MB_PER_S,
     figures: &[
@@ -88,15 +101,30 @@ pub(super) const FETCH: Workload = Workload {
 
 const LIBRDKAFKA: Workload = Workload {
     name: "librdkafka-kill-safe",
-    title: "librdkafka, kill-safe",
     load: Load::Client(Client::Librdkafka),
     options: "--partitions 16 -X batch.size=131072 -X linger.ms=5",
     ..KILL_SAFE
 };
 
+pub(in crate::commands::compare) const JAVA: Workload = Workload {
+    name: "java-round-robin",
+    title: "Round robin, 10,000 records/s",
+    load: Load::Client(Client::Java),
+    options: "--partitions 100 --spread --rate 10000",
+    // Each run starts a JVM, which must compile the client.
+    ramp_share: 2.0,
+    figures: &[
+        Figure::CpuMsPerMb,
+        Figure::RecordP50Ms,
+        Figure::RecordP99Ms,
+        Figure::DiskBytesPerByte,
+    ],
+    ..KILL_SAFE
+};
+
 pub(super) const QUEUE: Workload = Workload {
     name: "queue",
-    title: "Queue, kill-safe",
+    title: "Queue",
     load: Load::Queue,
     setup: Setup::Queues,
     // With the default `fetch.max.bytes`, Kafka serves this backlog many times more slowly.
@@ -108,7 +136,7 @@ pub(super) const QUEUE: Workload = Workload {
 
 pub(super) const TRANSACTIONS: Workload = Workload {
     name: "transactions",
-    title: "Transactions, kill-safe",
+    title: "Transactions",
     load: Load::Transactions,
     setup: Setup::Coordinators,
     options: "--transaction-records 10 --record-size 100 --partitions 3 --spread",
@@ -118,14 +146,14 @@ pub(super) const TRANSACTIONS: Workload = Workload {
 
 pub(super) const MANY_TRANSACTIONS: Workload = Workload {
     name: "transactions-16",
-    title: "Transactions, kill-safe, 16 producers",
+    title: "Transactions, 16 producers",
     options: "--transaction-records 10 --record-size 100 --partitions 3 --spread --producers 16",
     ..TRANSACTIONS
 };
 
 pub(super) const COMMITS: Workload = Workload {
     name: "commits",
-    title: "Offset commits, kill-safe",
+    title: "Offset commits",
     load: Load::Commits,
     setup: Setup::Coordinators,
     options: "--groups 64",
@@ -135,7 +163,7 @@ pub(super) const COMMITS: Workload = Workload {
 
 const COMPACTION: Workload = Workload {
     name: "compaction",
-    title: "Compaction, kill-safe",
+    title: "Compaction",
     load: Load::Compaction,
     options: "--megabytes 1000",
     figures: &[
@@ -148,7 +176,6 @@ const COMPACTION: Workload = Workload {
 
 const REPLICATED: Workload = Workload {
     name: "replicated",
-    title: "Kill-safe, three replicas",
     setup: Setup::Cluster,
     options: "--partitions 18",
     ..KILL_SAFE
@@ -178,7 +205,7 @@ const TAIL: Workload = Workload {
 
 const LIBRDKAFKA_TAIL: Workload = Workload {
     name: "librdkafka-tail",
-    title: "librdkafka, a consumer on 1,000 partitions",
+    title: "A consumer on 1,000 partitions",
     options: "--partitions 1000 --spread --rate 500 --tail -X linger.ms=1",
     figures: &[Figure::CpuMsPerMb],
     ..LIBRDKAFKA
@@ -194,7 +221,7 @@ const FEW_SHARDS: Workload = Workload {
 
 const LZ4: Workload = Workload {
     name: "kill-safe-lz4",
-    title: "Kill-safe, lz4, 50,000 records/s",
+    title: "lz4, 50,000 records/s",
     options: "--partitions 16 --rate 50000 --compression lz4 --compressibility 0.7",
     figures: LATENCY_AND_CPU,
     ..KILL_SAFE
@@ -202,7 +229,7 @@ const LZ4: Workload = Workload {
 
 const REPLICATED_KEYED: Workload = Workload {
     name: "replicated-5k",
-    title: "Kill-safe, keyed, 5,000 records/s, three replicas",
+    title: "Keyed, 5,000 records/s",
     options: "--partitions 100 --rate 5000 --keys 100000 --linger-ms 1",
     figures: LATENCY_AND_CPU,
     ..REPLICATED
@@ -210,7 +237,7 @@ const REPLICATED_KEYED: Workload = Workload {
 
 const LIGHT: Workload = Workload {
     name: "replicated-light",
-    title: "200 records/s, three replicas",
+    title: "200 records/s",
     setup: Setup::EmptyCluster,
     options: "--partitions 3 --rate 200 --linger-ms 0",
     ramp_share: 1.0,
@@ -219,7 +246,7 @@ const LIGHT: Workload = Workload {
 
 const RELAYED: Workload = Workload {
     name: "relayed",
-    title: "500 records/s, three replicas, relayed",
+    title: "500 records/s, relayed",
     setup: Setup::Relayed,
     options: "--partitions 1 --rate 500 --linger-ms 0",
     ..REPLICATED_KEYED
@@ -227,7 +254,7 @@ const RELAYED: Workload = Workload {
 
 const RELAYED_BULK: Workload = Workload {
     name: "relayed-bulk",
-    title: "One partition, three replicas, relayed",
+    title: "One partition, relayed",
     options: "--partitions 1 --producers 4 --batch-size 1000000",
     figures: &[Figure::MbPerS, Figure::CpuMsPerMb],
     ..RELAYED
@@ -235,7 +262,6 @@ const RELAYED_BULK: Workload = Workload {
 
 const DEFAULTS: Workload = Workload {
     name: "defaults",
-    title: "Defaults, 128 KiB batches",
     uses_default_mode: true,
     figures: &[
         Figure::MbPerS,
@@ -244,6 +270,13 @@ const DEFAULTS: Workload = Workload {
         Figure::BatchP99Ms,
     ],
     ..POWER_SAFE
+};
+
+const KEYED: Workload = Workload {
+    name: "defaults-keyed",
+    title: "Keyed, 16 KiB batches",
+    options: "--partitions 100 --keys 100000 --batch-size 16384",
+    ..DEFAULTS
 };
 
 pub(super) const IN_STEADY_STATE: &[Figure] = &[
@@ -259,10 +292,10 @@ pub(super) const IN_STEADY_STATE: &[Figure] = &[
 
 const PAUSE: Workload = Workload {
     name: "defaults-pause",
-    title: "Defaults, a consumer pauses for 60 MB",
+    title: "A consumer pauses for 60 MB",
     load: Load::EndToEnd,
     // One partition keeps the backlog on one shard, whatever their number.
-    options: "--partitions 1 --rate 19532 --backlog 60M",
+    options: "--partitions 1 --rate 20MB/s --backlog 60M",
     figures: &[Figure::CpuMsPerMb, Figure::RecordP99Ms],
     ..DEFAULTS
 };
@@ -280,6 +313,36 @@ const REPLAY: Workload = Workload {
     ..DEFAULTS
 };
 
+/// Returns a load under a name that says no mode. Each broker then keeps its own.
+const fn basic(name: &'static str, load: Workload) -> Workload {
+    Workload {
+        name,
+        class: AckClass::P,
+        uses_default_mode: true,
+        ..load
+    }
+}
+
+/// The loads that `--class`, `--replicas` and `--client` vary.
+pub(in crate::commands::compare) const BASIC_WORKLOADS: &[Workload] = &[
+    basic("produce", DEFAULTS),
+    basic("produce-16k", SMALL_BATCHES),
+    basic("produce-20mb", FIXED_RATE),
+    basic("produce-100b", SMALL_RECORDS),
+    basic("produce-keyed", KEYED),
+    basic("single", ONE_RECORD),
+    END_TO_END,
+    FETCH,
+    REPLAY,
+    QUEUE,
+    TRANSACTIONS,
+    COMMITS,
+    COMPACTION,
+];
+/// With one of those options, this many of them run by default.
+pub(super) const DEFAULT_BASIC_COUNT: usize = 3;
+
+/// What `all` selects without those options: combinations of them, and special loads.
 pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     Workload {
         is_default: true,
@@ -287,20 +350,15 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     },
     Workload {
         name: "defaults-16k",
-        title: "Defaults, 16 KiB batches",
+        title: "16 KiB batches",
         options: SMALL_BATCHES.options,
         is_default: true,
         ..DEFAULTS
     },
-    Workload {
-        name: "defaults-keyed",
-        title: "Defaults, keyed, 16 KiB batches",
-        options: "--partitions 100 --keys 100000 --batch-size 16384",
-        ..DEFAULTS
-    },
+    KEYED,
     Workload {
         name: "defaults-retention",
-        title: "Defaults, 64 MiB segments",
+        title: "64 MiB segments",
         setup: Setup::Retention,
         options: "--partitions 16 --topic-config segment.bytes=67108864 \
                   --topic-config retention.bytes=134217728",
@@ -310,7 +368,7 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     },
     Workload {
         name: "defaults-single-100k",
-        title: "Defaults, 100 KB at a time",
+        title: "100 KB at a time",
         load: Load::Latency,
         options: "--record-size 100000",
         figures: ONE_RECORD.figures,
@@ -319,13 +377,13 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     PAUSE,
     Workload {
         name: "defaults-pause-1g",
-        title: "Defaults, a consumer pauses for 1 GB",
+        title: "A consumer pauses for 1 GB",
         options: "--partitions 16 --rate 50000 --backlog 1G",
         ..PAUSE
     },
     Workload {
         name: "defaults-e2e-keyed",
-        title: "Defaults, keyed, 20,000 records/s to a consumer",
+        title: "Keyed, 20,000 records/s to a consumer",
         load: Load::EndToEnd,
         options: "--partitions 100 --keys 100000 --rate 20000 --linger-ms 1",
         figures: END_TO_END.figures,
@@ -333,7 +391,6 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     },
     Workload {
         name: "defaults-replicated",
-        title: "Defaults, three replicas",
         setup: Setup::EmptyCluster,
         options: REPLICATED.options,
         ..DEFAULTS
@@ -359,7 +416,6 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     },
     Workload {
         name: "replay-replicated",
-        title: "Prepared requests, three replicas",
         setup: Setup::EmptyCluster,
         options: "--partitions 18 --connections 1",
         ..REPLAY
@@ -370,13 +426,12 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     },
     Workload {
         name: "power-safe-16k",
-        title: "Power-safe, 16 KiB batches",
         class: AckClass::P,
         ..SMALL_BATCHES
     },
     Workload {
         name: "power-safe-1000",
-        title: "Power-safe, 1,000 partitions",
+        title: "1,000 partitions",
         options: "--partitions 1000",
         // The first append to each partition is slow.
         ramp_share: 1.0,
@@ -392,34 +447,25 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     // It directly follows its reference, so that the host changes little between the two.
     Workload {
         name: "kill-safe-16k-acls",
-        title: "Kill-safe, 16 KiB batches, 10,000 ACLs",
+        title: "16 KiB batches, 10,000 ACLs",
         setup: Setup::Acls,
         reference: Some(SMALL_BATCHES.name),
         ..SMALL_BATCHES
     },
     Workload {
         name: "kill-safe-tls",
-        title: "Kill-safe, TLS",
+        title: "TLS",
         setup: Setup::Tls,
         ..KILL_SAFE
     },
+    SMALL_RECORDS,
     Workload {
-        name: "kill-safe-100b",
-        title: "Kill-safe, 100-byte records",
-        options: "--partitions 16 --record-size 100",
-        ..KILL_SAFE
-    },
-    Workload {
-        name: "kill-safe-20mb",
-        title: "Kill-safe, 20 MB/s",
-        options: AT_20_MB_PER_S,
-        figures: AT_FIXED_RATE,
         is_default: true,
-        ..KILL_SAFE
+        ..FIXED_RATE
     },
     Workload {
         name: "kill-safe-keyed",
-        title: "Kill-safe, keyed, 20,000 records/s",
+        title: "Keyed, 20,000 records/s",
         options: "--partitions 100 --keys 100000 --rate 20000 --linger-ms 1",
         figures: AT_FIXED_RATE,
         ..KILL_SAFE
@@ -427,14 +473,13 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     POWER_SAFE_KEYED,
     Workload {
         name: "replicated-keyed",
-        title: "Power-safe, keyed, 10,000 records/s, three replicas",
         setup: Setup::Cluster,
         ..POWER_SAFE_KEYED
     },
     LZ4,
     Workload {
         name: "kill-safe-zstd",
-        title: "Kill-safe, zstd, 50,000 records/s",
+        title: "zstd, 50,000 records/s",
         options: "--partitions 16 --rate 50000 --compression zstd --compressibility 0.7",
         ..LZ4
     },
@@ -468,31 +513,16 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
         setup: Setup::Tls,
         ..FETCH
     },
-    Workload {
-        name: "java-round-robin",
-        title: "Java client, round robin, 10,000 records/s",
-        load: Load::Client(Client::Java),
-        options: "--partitions 100 --spread --rate 10000",
-        // Each run starts a JVM, which must compile the client.
-        ramp_share: 2.0,
-        figures: &[
-            Figure::CpuMsPerMb,
-            Figure::RecordP50Ms,
-            Figure::RecordP99Ms,
-            Figure::DiskBytesPerByte,
-        ],
-        ..KILL_SAFE
-    },
+    JAVA,
     Workload {
         name: "librdkafka-round-robin",
-        title: "librdkafka, round robin, 3,000 records/s",
+        title: "Round robin, 3,000 records/s",
         options: "--partitions 100 --spread --rate 3000",
         figures: &[Figure::CpuMsPerMb, Figure::DiskBytesPerByte],
         ..LIBRDKAFKA
     },
     Workload {
         name: "java-tail",
-        title: "Java client, a consumer on 1,000 partitions",
         load: Load::Client(Client::Java),
         ramp_share: 2.0,
         ..LIBRDKAFKA_TAIL
@@ -501,19 +531,18 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     LIBRDKAFKA,
     Workload {
         name: "librdkafka-100b",
-        title: "librdkafka, kill-safe, 100-byte records",
+        title: "100-byte records",
         options: "--partitions 16 --record-size 100 -X batch.size=131072 -X linger.ms=5",
         ..LIBRDKAFKA
     },
     Workload {
         name: "librdkafka-power-safe",
-        title: "librdkafka, power-safe",
         class: AckClass::P,
         ..LIBRDKAFKA
     },
     Workload {
         name: "librdkafka-backlog",
-        title: "librdkafka, backlog",
+        title: "Backlog",
         load: Load::Backlog,
         figures: &[
             Figure::FirstReadMbPerS,
@@ -527,7 +556,6 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     },
     Workload {
         name: "power-safe-single",
-        title: "Power-safe, one record at a time",
         class: AckClass::P,
         ..ONE_RECORD
     },
@@ -535,7 +563,6 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     QUEUE,
     Workload {
         name: "queue-power-safe",
-        title: "Queue, power-safe",
         class: AckClass::P,
         setup: Setup::PowerSafeQueues,
         ..QUEUE
@@ -583,14 +610,12 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     COMMITS,
     Workload {
         name: "commits-power-safe",
-        title: "Offset commits, power-safe",
         class: AckClass::P,
         ..COMMITS
     },
     COMPACTION,
     Workload {
         name: "compaction-power-safe",
-        title: "Compaction, power-safe",
         class: AckClass::P,
         ..COMPACTION
     },
@@ -616,33 +641,29 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     MANY_TRANSACTIONS,
     Workload {
         name: "transactions-power-safe",
-        title: "Transactions, power-safe",
         class: AckClass::P,
         ..TRANSACTIONS
     },
     Workload {
         name: "transactions-16-power-safe",
-        title: "Transactions, power-safe, 16 producers",
         class: AckClass::P,
         ..MANY_TRANSACTIONS
     },
     REPLICATED,
     Workload {
         name: "replicated-power-safe",
-        title: "Power-safe, three replicas",
         class: AckClass::P,
         ..REPLICATED
     },
     REPLICATED_KEYED,
     Workload {
         name: "replicated-5k-power-safe",
-        title: "Power-safe, keyed, 5,000 records/s, three replicas",
         class: AckClass::P,
         ..REPLICATED_KEYED
     },
     Workload {
         name: "replicated-e2e",
-        title: "1,000 records/s to a consumer, three replicas",
+        title: "1,000 records/s to a consumer",
         setup: Setup::GroupCluster,
         options: "--partitions 1 --rate 1000 --linger-ms 0",
         ..TAIL
@@ -679,26 +700,22 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     },
     Workload {
         name: "replicated-transactions",
-        title: "Transactions, kill-safe, three replicas",
         setup: Setup::Cluster,
         ..TRANSACTIONS
     },
     Workload {
         name: "replicated-transactions-16",
-        title: "Transactions, kill-safe, 16 producers, three replicas",
         setup: Setup::Cluster,
         ..MANY_TRANSACTIONS
     },
     Workload {
         name: "replicated-transactions-power-safe",
-        title: "Transactions, power-safe, three replicas",
         class: AckClass::P,
         setup: Setup::Cluster,
         ..TRANSACTIONS
     },
     Workload {
         name: "replicated-transactions-16-power-safe",
-        title: "Transactions, power-safe, 16 producers, three replicas",
         class: AckClass::P,
         setup: Setup::Cluster,
         ..MANY_TRANSACTIONS
