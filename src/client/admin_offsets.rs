@@ -3,15 +3,16 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ringlog_protocol::Api;
 use ringlog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ringlog_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use ringlog_protocol::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, TopicPartition};
+use ringlog_protocol::types::{KafkaErrorCode, Offset, PartitionIndex, TopicPartition};
 
 use super::admin::{Admin, OffsetSpec, leader_of, millis, topic_name};
+use super::connection::Connection;
 use super::error::ClientError;
-use super::fetcher::Isolation;
 use super::routing::Client;
 
 pub(super) type OffsetQuery = (TopicPartition, OffsetSpec);
@@ -98,12 +99,15 @@ pub(super) async fn list_once(client: &Client, queries: &[OffsetQuery]) -> Vec<L
             Err(error) => results[index] = Err(error),
         }
     }
-    for ((leader, isolation), indexes) in requests {
-        let asked = Vec::from_iter(indexes.iter().map(|&index| &queries[index]));
-        let listed = match send(client, leader, isolation, &asked).await {
-            Ok(response) => read_offsets(&response, &asked),
-            Err(error) => vec![Err(error); asked.len()],
+    for ((leader, _), indexes) in requests {
+        let asked = Vec::from_iter(indexes.iter().map(|&index| queries[index].clone()));
+        let listed = match client.connection(leader).await {
+            Ok(connection) => {
+                list_offsets_at(&connection, &asked, client.options().request_timeout).await
+            }
+            Err(error) => Err(error),
         };
+        let listed = listed.unwrap_or_else(|error| vec![Err(error); asked.len()]);
         for (index, listed) in indexes.into_iter().zip(listed) {
             results[index] = listed;
         }
@@ -111,13 +115,13 @@ pub(super) async fn list_once(client: &Client, queries: &[OffsetQuery]) -> Vec<L
     results
 }
 
-async fn send(
-    client: &Client,
-    leader: NodeId,
-    isolation: Isolation,
-    queries: &[&OffsetQuery],
-) -> Result<ListOffsetsResponse, ClientError> {
-    let connection = client.connection(leader).await?;
+/// Sends one request to the leader of these partitions, and returns the results in order. The
+/// queries must have the same isolation level. `timeout` bounds lookups in a remote store.
+pub async fn list_offsets_at(
+    connection: &Connection,
+    queries: &[(TopicPartition, OffsetSpec)],
+    timeout: Duration,
+) -> Result<Vec<Result<Option<Offset>, ClientError>>, ClientError> {
     let version = connection.version(Api::ListOffsets, i16::MAX)?;
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (key, spec) in queries {
@@ -135,16 +139,19 @@ async fn send(
         .with_replica_id((-1).into())
         .with_topics(topics.collect());
     // Older brokers do not support transactions.
-    if version >= 2 {
-        request.isolation_level = isolation.code();
+    if version >= 2
+        && let Some((_, spec)) = queries.first()
+    {
+        request.isolation_level = spec.isolation().code();
     }
     if version >= 10 {
-        request.timeout_ms = millis(client.options().request_timeout);
+        request.timeout_ms = millis(timeout);
     }
-    connection.call(version, &request).await
+    let response = connection.call(version, &request).await?;
+    Ok(read_offsets(&response, queries))
 }
 
-fn read_offsets(response: &ListOffsetsResponse, queries: &[&OffsetQuery]) -> Vec<ListedOffset> {
+fn read_offsets(response: &ListOffsetsResponse, queries: &[OffsetQuery]) -> Vec<ListedOffset> {
     let mut found = BTreeMap::new();
     for topic in &response.topics {
         for partition in &topic.partitions {

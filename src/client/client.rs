@@ -82,5 +82,7 @@ pub use crate::{
     admin_cluster::{BrokerFlags, COPY_HOLD_TAG, DEGRADED_TAG, IMPAIRED_TAG, OWNER_SHARD_TAG},
     admin_features::FeatureView,
     admin_metrics::BOUND_METRICS_LISTENER,
+    admin_offsets::list_offsets_at,
     fetch_session::FetchSession,
+    group_admin::Total,
 };

@@ -20,6 +20,7 @@ use ringlog_state::metadata::{GROUP_METADATA_TOPIC, owner_shard};
 use serde_json::{Value, json};
 
 use super::share::{self, Figures};
+use super::total::{TotalLag, total_text};
 use crate::profile::OLDER_COORDINATOR;
 
 #[derive(Args, Clone, Debug)]
@@ -39,6 +40,7 @@ pub(super) struct DescribeArgs {
 struct Report {
     group: GroupDescription,
     lags: BTreeMap<TopicPartition, PartitionLag>,
+    total: TotalLag,
     /// The group's partition of `__consumer_offsets`.
     partition: Option<PartitionIndex>,
     /// The shard that owns that partition, if the coordinator is a Ringlog broker.
@@ -150,6 +152,7 @@ impl Report {
         }
         Ok(Report {
             group,
+            total: TotalLag::of(lags.values()),
             lags,
             partition,
             core,
@@ -165,19 +168,10 @@ impl Report {
                 let warnings = verdict.warnings.iter().map(|it| format!("; {it}"));
                 Some(verdict.main_cause()?.to_string() + &String::from_iter(warnings))
             }
-            Err(reason) => (self.total_records() > Some(0)).then(|| format!("unknown: {reason}")),
+            Err(reason) => {
+                (self.total.records.value > Some(0)).then(|| format!("unknown: {reason}"))
+            }
         }
-    }
-
-    /// Returns the sum over the partitions whose lag is known.
-    fn total_records(&self) -> Option<i64> {
-        let counts = self.lags.values().filter_map(PartitionLag::record_count);
-        counts.reduce(i64::saturating_add)
-    }
-
-    /// Returns the age of the oldest unconsumed record.
-    fn total_age(&self) -> Option<Duration> {
-        self.lags.values().filter_map(|lag| lag.age).max()
     }
 
     fn owners(&self) -> BTreeMap<&TopicPartition, &str> {
@@ -224,8 +218,10 @@ impl Report {
             "assignor": group.assignor,
             "epoch": group.epoch,
             "coordinator": coordinator,
-            "lag_records": self.total_records(),
-            "lag_seconds": self.total_age().map(seconds),
+            "lag_records": self.total.records.value,
+            "is_lag_partial": self.total.records.is_partial,
+            "lag_seconds": self.total.age.value.map(seconds),
+            "is_age_partial": self.total.age.is_partial,
             "trend": verdict.map_or(Trend::Unknown, |it| it.trend),
             "main_cause": verdict.and_then(GroupVerdict::main_cause),
             "members": group.members.iter().map(member_json).collect::<Value>(),
@@ -296,10 +292,12 @@ impl Report {
                 .map(|it| format!("Partition: {GROUP_METADATA_TOPIC}-{it}")),
         );
         placement.extend(self.core.map(|core| format!("Core: {core}")));
+        let records = total_text(self.total.records, |it| it.to_string());
+        let age = total_text(self.total.age, |it| seconds_text(Some(it)));
         let totals = vec![
             format!("Members: {}", group.members.len()),
-            format!("Lag: {}", or_dash(self.total_records())),
-            format!("LagSeconds: {}", seconds_text(self.total_age())),
+            format!("Lag: {}", or_dash(records)),
+            format!("LagSeconds: {}", or_dash(age)),
         ];
         for fields in [state, placement, totals] {
             let fields: Vec<_> = fields.iter().map(|field| escape_control(field)).collect();

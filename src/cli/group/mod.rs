@@ -6,5 +6,6 @@ pub(super) mod offsets_file;
 pub(super) mod partitions;
 pub(super) mod reset;
 pub(super) mod share;
+pub(super) mod total;
 
 pub(super) use command::{GroupArgs, run};

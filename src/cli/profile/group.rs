@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use ringlog_broker::profile::{Filter, GroupVerdict, LagFinding, Trend, Verdict, explain_group};
-use ringlog_client::client::{Admin, ClientProperties, ClientRole, PartitionLag};
+use ringlog_client::client::{Admin, ClientProperties, ClientRole, Total};
 use ringlog_node_cli::terminal::escapes::escape_control;
 use ringlog_node_cli::terminal::output::Output;
 use ringlog_node_cli::terminal::text::write_json;
@@ -18,6 +18,7 @@ use super::sampling::POLL_INTERVAL;
 use crate::client::nodes::{Nodes, listeners};
 use crate::client::session::{self, Session};
 use crate::group::share::describe_any;
+use crate::group::total::{TotalLag, total_text};
 
 /// An offline partition must not hold up the verdict for the age of its records.
 const MEASURING_TIME_MAX: Duration = Duration::from_secs(3);
@@ -43,7 +44,7 @@ struct Report {
     /// Whether the coordinator has returned evidence.
     is_examined: bool,
     /// The age of the oldest unconsumed record.
-    age: Option<Duration>,
+    age: Total<Duration>,
     /// The verdict on the fetches of a member that waits for a broker.
     fetches: Option<Verdict>,
 }
@@ -66,7 +67,8 @@ async fn profile(session: &Session, options: &Options) -> Result<()> {
     if options.is_json {
         let mut object = json!(report.verdict);
         object["group"] = json!(options.group_id);
-        object["lag_seconds"] = json!(report.age.map(|it| it.as_millis() as f64 / 1e3));
+        object["lag_seconds"] = json!(report.age.value.map(|it| it.as_millis() as f64 / 1e3));
+        object["is_age_partial"] = json!(report.age.is_partial);
         object["main_cause"] = json!(report.verdict.main_cause());
         object["fetch_verdict"] = json!(report.fetches);
         write_json(&mut out, &object)?;
@@ -91,19 +93,20 @@ impl Report {
         let verdict = explain_group(admin, group_id).await?;
         let reactor = admin.client().reactor();
         let lags = reactor.timeout(MEASURING_TIME_MAX, admin.group_lag(&group));
-        let lags = lags.await.transpose()?.unwrap_or_default();
-        let counts = lags.values().filter_map(PartitionLag::record_count);
+        let lags = lags.await.transpose()?;
+        let total = lags.map_or(TotalLag::UNKNOWN, |it| TotalLag::of(it.values()));
         let mut report = Report {
             is_examined: verdict.is_some(),
             verdict: verdict.unwrap_or_else(|| GroupVerdict {
-                lag_records: counts.map(i64::unsigned_abs).reduce(u64::saturating_add),
+                lag_records: total.records.value,
+                is_lag_partial: total.records.is_partial,
                 trend: Trend::Unknown,
                 growth_per_second: None,
                 findings: Vec::new(),
                 warnings: vec![OLDER_COORDINATOR.to_owned()],
                 unreachable: Vec::new(),
             }),
-            age: lags.values().filter_map(|it| it.age).max(),
+            age: total.age,
             fetches: None,
         };
         let main = report.verdict.main_cause();
@@ -120,7 +123,8 @@ impl Report {
     }
 
     fn lines(&self, is_detailed: bool) -> Vec<String> {
-        let (verdict, mut lines) = (&self.verdict, vec![self.lag_line()]);
+        let verdict = &self.verdict;
+        let mut lines = vec![self.lag_line()];
         match verdict.findings.split_first() {
             Some((main, others)) => {
                 lines.push(format!("Main cause: {main}."));
@@ -140,11 +144,20 @@ impl Report {
     }
 
     fn lag_line(&self) -> String {
-        let lag = match self.verdict.lag_records {
-            Some(count) => format!("{} record{}", thousands(count), plural(count == 1)),
-            None => "no offset is known".to_owned(),
+        let records = Total {
+            value: self.verdict.lag_records,
+            is_partial: self.verdict.is_lag_partial,
         };
-        let age = self.age.map(|it| format!(", {:.1} s", it.as_secs_f64()));
+        let records = total_text(records, |count| {
+            format!("{} record{}", thousands(count), plural(count == 1))
+        });
+        let age = total_text(self.age, |it| format!("{:.1} s", it.as_secs_f64()));
+        let lag = match (records, age) {
+            (Some(records), Some(age)) => format!("{records}, {age}"),
+            (Some(records), None) => format!("{records}, of unknown age"),
+            (None, Some(age)) => format!("an unknown number of records, {age}"),
+            (None, None) => "unknown".to_owned(),
+        };
         let rate = number(self.verdict.growth_per_second.unwrap_or(0.0).abs());
         let trend = match self.verdict.trend {
             Trend::Growing => format!("It grows by {rate} records/s."),
@@ -152,7 +165,7 @@ impl Report {
             Trend::Steady => "It is steady.".to_owned(),
             Trend::Unknown => "Its trend is not known.".to_owned(),
         };
-        format!("Lag: {lag}{}. {trend}", age.unwrap_or_default())
+        format!("Lag: {lag}. {trend}")
     }
 }
 

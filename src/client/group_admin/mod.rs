@@ -12,6 +12,7 @@ mod lag;
 mod offsets;
 mod share;
 mod streams;
+mod total;
 
 pub use describe::{GroupDescription, GroupMember};
 pub use error::GroupError;
@@ -19,3 +20,4 @@ pub use groups::GroupListing;
 pub use lag::PartitionLag;
 pub use offsets::{GroupOffset, PartitionResults};
 pub use share::ShareProgress;
+pub use total::Total;

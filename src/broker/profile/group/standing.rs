@@ -177,6 +177,11 @@ impl<'a> Standing<'a> {
         backlog.or_else(|| self.count_from(self.committed()?.offset))
     }
 
+    /// Returns whether the partition has no lag because it has neither a commit nor a record.
+    pub(super) fn is_unused(&self) -> bool {
+        self.lag().is_none() && self.count_from(0) == Some(0)
+    }
+
     pub(super) fn uncommitted_count(&self) -> u64 {
         let count = self.first_uncommitted().and_then(|it| self.count_from(it));
         count.unwrap_or(0)

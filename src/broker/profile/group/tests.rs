@@ -320,6 +320,18 @@ fn a_lag_that_grows_comes_before_a_larger_one_that_does_not() {
 }
 
 #[test]
+fn a_lag_is_partial_without_a_partition_that_may_have_records() {
+    assert!(!verdict(|_| {}).is_lag_partial);
+    assert!(verdict(|it| it.partitions[0].log = None).is_lag_partial);
+    assert!(verdict(|it| it.partitions[0].commits.clear()).is_lag_partial);
+    let unused = verdict(|it| {
+        it.partitions[0].commits.clear();
+        log(it, 0).high_watermark = 0;
+    });
+    assert!(!unused.is_lag_partial);
+}
+
+#[test]
 fn another_group_with_the_same_client_id_is_told_apart_and_mentioned() {
     let verdict = verdict(|it| {
         it.readers.push(it.readers[0].clone());

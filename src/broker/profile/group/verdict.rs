@@ -7,7 +7,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use ringlog_protocol::group_evidence::{Gap, GroupEvidence};
+use ringlog_client::client::Total;
+use ringlog_protocol::group_evidence::{Gap, GroupEvidence, PARTITION_COUNT_MAX};
 use ringlog_protocol::types::{NodeId, PartitionIndex, ProducerId};
 use serde::Serialize;
 
@@ -54,6 +55,8 @@ pub struct LagFinding {
 pub struct GroupVerdict {
     /// The sum over the partitions whose lag is known.
     pub lag_records: Option<u64>,
+    /// Whether that sum lacks a partition that is unknown, or beyond the limit of the evidence.
+    pub is_lag_partial: bool,
     pub trend: Trend,
     pub growth_per_second: Option<f64>,
     /// The main cause first. Empty if the group keeps up.
@@ -102,9 +105,11 @@ impl GroupVerdict {
         let mut warnings = Vec::from_iter(gaps.clone().map(|it| gap_warning(it.0, it.1)));
         let main = affected.first().map(|it| it.example.0);
         warnings.extend(main.filter(|it| it.is_ambiguous).map(ambiguity_warning));
-        let lags = standings.iter().filter_map(Standing::lag);
+        let counted = standings.iter().filter(|it| !it.is_unused());
+        let lag = Total::of(counted.map(Standing::lag), u64::saturating_add);
         GroupVerdict {
-            lag_records: lags.reduce(u64::saturating_add),
+            lag_records: lag.value,
+            is_lag_partial: lag.is_partial || standings.len() >= PARTITION_COUNT_MAX,
             trend: trend(growth, affected.iter().map(|it| it.arrivals).sum()),
             growth_per_second: growth,
             findings: affected.iter().map(|it| it.finding(&loads)).collect(),
