@@ -52,7 +52,8 @@ impl ClusterView {
         match self.cluster.snapshot() {
             it if it.error.is_some() => ("bad", "nav.down"),
             it if it.taken_at == 0 => ("", "dashboard.connecting"),
-            it if it.is_quorum_lost() => ("bad", "dashboard.critical"),
+            it if it.is_quorum_lost() || it.totals.offline > 0 => ("bad", "dashboard.critical"),
+            it if it.totals.brokers_down > 0 => ("warn", "dashboard.degraded"),
             _ => ("ok", "nav.up"),
         }
     }

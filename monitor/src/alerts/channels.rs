@@ -90,6 +90,7 @@ impl Notification<'_> {
             json!({
                 "id": it.id, "kind": it.kind, "subject": it.subject,
                 "value": it.value, "threshold": it.threshold, "summary": it.summary(language),
+                "is_partial": it.is_partial,
                 "started_at": format::iso_time(it.started_ms),
                 "resolved_at": it.resolved_ms.map(format::iso_time),
             })

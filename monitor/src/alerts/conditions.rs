@@ -46,6 +46,10 @@ impl Reading {
             is_exact: is_exact && value.is_some(),
         }
     }
+
+    pub(super) fn is_partial_lag(self, kind: RuleKind) -> bool {
+        !self.is_exact && matches!(kind, RuleKind::Lag | RuleKind::LagSeconds)
+    }
 }
 
 /// The figures of the subjects that a rule's pattern selects in one cluster.
@@ -128,10 +132,11 @@ pub(super) fn read<'a>(
 fn read_group(rule: &Rule, group: &Group, observed_seconds: f64) -> Reading {
     // A group whose topics were deleted has no lag left.
     let lag = group.lag.or(group.partitions.is_empty().then_some(0));
+    // A partition without a commit does not count, or its alert might never resolve.
     let is_exact = group.is_measured() && lag.is_some();
     match rule.kind {
         _ if lag == Some(0) => Reading::new(Some(0.0), is_exact),
-        RuleKind::LagSeconds => Reading::new(group.lag_seconds, is_exact),
+        RuleKind::LagSeconds => Reading::new(group.lag_seconds, group.is_age_measured()),
         RuleKind::Stalled => {
             // After a restart of the monitor, the stalled time starts again from zero.
             let is_settled = observed_seconds > rule.threshold + STALL_GRACE_SECONDS;
@@ -161,7 +166,8 @@ fn read_topic(rule: &Rule, topic: &Topic, snapshot: &Snapshot) -> Reading {
 }
 
 fn read_broker(kind: RuleKind, id: NodeId, observation: &Observation) -> Reading {
-    let (snapshot, signals) = (&observation.snapshot, observation.signals.get(&id));
+    let snapshot = &observation.snapshot;
+    let signals = observation.signals.get(&id);
     let value = match kind {
         RuleKind::Latency => observation.latency_ms.get(&id).copied(),
         RuleKind::RemoteFailing => observation.remote_failing.get(&id).copied(),

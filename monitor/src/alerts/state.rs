@@ -12,7 +12,7 @@ use super::conditions::{ALL_BROKERS, Observation, Readings, read};
 use super::{Channel, Failure, Rule, RuleKind, Settings};
 use crate::pattern::Pattern;
 use crate::store::new_id;
-use crate::web::Language;
+use crate::web::{Language, format};
 
 /// Further violations wait until alerts close.
 pub(crate) const OPEN_ALERTS_MAX: usize = 5000;
@@ -68,6 +68,8 @@ pub(crate) struct Alert {
     pub(crate) subject: String,
     /// The latest value above the threshold.
     pub(crate) value: f64,
+    /// Whether that value is a lag or an age that lacks some partitions.
+    pub(crate) is_partial: bool,
     pub(crate) threshold: f64,
     pub(crate) started_ms: i64,
     pub(crate) resolved_ms: Option<i64>,
@@ -104,7 +106,7 @@ impl Alert {
         let subject = self.subject.chars().take(250).collect();
         let arguments = [
             subject,
-            self.kind.show(self.value),
+            format::at_least(self.kind.show(self.value), self.is_partial),
             self.kind.show(self.threshold),
         ];
         language.format(&format!("alerts.summary_{}", self.kind.name()), &arguments)
@@ -217,7 +219,8 @@ impl State {
             }
         }
         for observation in clusters {
-            let (name, taken_at) = (&observation.cluster, observation.snapshot.taken_at);
+            let name = &observation.cluster;
+            let taken_at = observation.snapshot.taken_at;
             let mut observed_seconds = 0.0;
             if taken_at > 0 {
                 let first_ms = self.first_seen_ms.entry(name.clone()).or_insert(taken_at);
@@ -226,7 +229,7 @@ impl State {
             for rule in settings.rules.values().filter(|rule| rule.watches(name)) {
                 let readings = read(rule, observation, observed_seconds);
                 let new = self.update_alerts(rule, name, &readings, now_ms);
-                self.open_alerts(rule, name, new, now_ms);
+                self.open_alerts(rule, name, &readings, new, now_ms);
             }
         }
         self.plan_deliveries(now_ms);
@@ -250,6 +253,7 @@ impl State {
             let reading = readings.of(&alert.subject);
             if let Some(value) = found.remove(&alert.subject) {
                 (alert.value, alert.threshold) = (value, rule.threshold);
+                alert.is_partial = reading.is_partial_lag(rule.kind);
                 alert.rule.clone_from(&rule.name);
             } else if reading.value > alert.threshold {
                 // The rule's threshold was raised.
@@ -269,7 +273,14 @@ impl State {
         found
     }
 
-    fn open_alerts(&mut self, rule: &Rule, cluster: &str, found: BTreeMap<String, f64>, now: i64) {
+    fn open_alerts(
+        &mut self,
+        rule: &Rule,
+        cluster: &str,
+        readings: &Readings<'_>,
+        found: BTreeMap<String, f64>,
+        now: i64,
+    ) {
         let violating = self
             .violating
             .entry((rule.id, cluster.to_owned()))
@@ -286,6 +297,7 @@ impl State {
                     rule: rule.name.clone(),
                     kind: rule.kind,
                     cluster: cluster.to_owned(),
+                    is_partial: readings.of(&subject).is_partial_lag(rule.kind),
                     subject,
                     value,
                     threshold: rule.threshold,

@@ -52,7 +52,8 @@ impl Overview {
         let subjects = || clusters.iter().flat_map(|it| &it.subjects);
         let is_violated = |value: f64| value > rule.threshold;
         let unknown = subjects().filter(|it| !it.1.is_exact && !is_violated(it.1.value));
-        let (unknown, count) = (unknown.count(), subjects().count());
+        let unknown = unknown.count();
+        let count = subjects().count();
         let state = if rule.is_paused {
             RuleState::Paused
         } else if clusters.is_empty() {

@@ -7,7 +7,7 @@ use super::conditions::{Observation, read};
 use super::mail::{Message, client_name};
 use super::state::{ATTEMPTS_MAX, Batch, State};
 use super::*;
-use crate::cluster::{Broker, Disk, Group, Partition, Rate, Snapshot, Topic};
+use crate::cluster::{Broker, Disk, Group, GroupPartition, Partition, Rate, Snapshot, Topic};
 use crate::pattern::Pattern;
 use crate::web::Language;
 
@@ -197,7 +197,8 @@ fn no_change_of_a_rule_announces_a_recovery() {
         |rule| rule.is_paused = true,
     ];
     for (index, change) in changes.into_iter().enumerate() {
-        let (mut state, high) = (state(RuleKind::Lag, 0), lagging(&[("a", 11)]));
+        let mut state = state(RuleKind::Lag, 0);
+        let high = lagging(&[("a", 11)]);
         assert_eq!(step(&mut state, &high, 0, true), "Firing a");
         change_rule(&mut state, change);
         assert_eq!(step(&mut state, &high, 1, true), "", "{index}");
@@ -208,7 +209,8 @@ fn no_change_of_a_rule_announces_a_recovery() {
 
 #[test]
 fn a_silence_or_the_removal_of_a_channel_stops_retries() {
-    let (high, low) = (lagging(&[("a", 11)]), lagging(&[("a", 0)]));
+    let high = lagging(&[("a", 11)]);
+    let low = lagging(&[("a", 0)]);
     for (later, expected) in [(&high, "Firing a"), (&low, "")] {
         let mut state = state(RuleKind::Lag, 0);
         assert_eq!(step(&mut state, &high, 0, false), "Firing a");
@@ -225,13 +227,48 @@ fn a_silence_or_the_removal_of_a_channel_stops_retries() {
 
 #[test]
 fn a_notification_that_arrives_despite_a_silence_gets_its_notice() {
-    let (mut state, high) = (state(RuleKind::Lag, 0), lagging(&[("a", 11)]));
+    let mut state = state(RuleKind::Lag, 0);
+    let high = lagging(&[("a", 11)]);
     state.evaluate(&[observe(&high)], 0);
     let batch = state.take_batches(0).pop().unwrap();
     silence_until(&mut state, 9000);
     state.evaluate(&[observe(&high)], 1000);
     state.finish(&batch, None, 1000);
     assert_eq!(step(&mut state, &lagging(&[]), 2, true), "Resolved a");
+}
+
+#[test]
+fn a_partial_lag_or_age_fires_an_alert_but_does_not_resolve_it() {
+    // The second partition has a commit, and this lag and age.
+    let snapshot = |first: u8, lag, lag_seconds| {
+        let mut snapshot = lagging(&[("g", first.into())]);
+        let group = snapshot.groups.get_mut("g").unwrap();
+        group.lag_seconds = Some(first.into());
+        group.partitions.push(GroupPartition {
+            committed_offset: Some(0),
+            lag,
+            lag_seconds,
+            ..GroupPartition::default()
+        });
+        snapshot
+    };
+    for (kind, lag) in [
+        (RuleKind::Lag, None),
+        (RuleKind::LagSeconds, None),
+        (RuleKind::LagSeconds, Some(1)),
+    ] {
+        let mut state = state(kind, 0);
+        for (second, snapshot, expected) in [
+            (0, snapshot(11, lag, None), "Firing g"),
+            (1, snapshot(5, lag, None), ""),
+            (2, snapshot(5, Some(1), Some(1.0)), "Resolved g"),
+        ] {
+            let event = step(&mut state, &snapshot, second, true);
+            assert_eq!(event, expected, "{kind:?}, {lag:?}");
+            let alert = state.open.values().next().unwrap();
+            assert!(alert.summary(Language::English).contains("≥\u{a0}11"));
+        }
+    }
 }
 
 #[test]
@@ -262,7 +299,8 @@ fn an_unknown_figure_resolves_nothing() {
         }),
     ];
     for (index, (kind, subject, lose)) in cases.into_iter().enumerate() {
-        let (mut state, mut snapshot) = (state(kind, 0), unhealthy_cluster());
+        let mut state = state(kind, 0);
+        let mut snapshot = unhealthy_cluster();
         change_rule(&mut state, |it| {
             (it.threshold, it.pattern) = (0.0, subject.to_owned())
         });
@@ -344,7 +382,8 @@ fn a_flapping_subject_stays_within_the_rate_limit_of_each_service() {
         (ChannelKind::DingTalk, 20),
         (ChannelKind::Feishu, 100),
     ] {
-        let (mut state, mut count) = (state(RuleKind::Lag, 0), 0);
+        let mut state = state(RuleKind::Lag, 0);
+        let mut count = 0;
         Arc::make_mut(&mut state.settings)
             .channels
             .get_mut(&2)

@@ -84,7 +84,8 @@ pub(crate) async fn create_first_user(app: &App) -> Result<(), StoreError> {
 
 /// Gives a user a random password, ends the user's sessions, and returns the password.
 pub async fn reset_password(database: &str, name: &str) -> anyhow::Result<String> {
-    let (store, name) = (Store::open_existing(database).await?, &account_name(name));
+    let store = Store::open_existing(database).await?;
+    let name = &account_name(name);
     let description = store.description().to_owned();
     store.migrate().await.context(description.clone())?;
     let user = store.user(name).await?;

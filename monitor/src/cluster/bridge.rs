@@ -12,10 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
-use ringlog_client::client::{Admin, BrokerAddress, Client, ClientError, ClusterView, Connection};
+use ringlog_client::client::{
+    Admin, BrokerAddress, Client, ClientError, ClusterView, Connection, OffsetSpec, list_offsets_at,
+};
 use ringlog_io::{Mailbox, Reactor, ReactorOptions};
 use ringlog_protocol::Api;
-use ringlog_protocol::types::NodeId;
+use ringlog_protocol::types::{NodeId, Offset, TopicPartition};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::error::KafkaError;
@@ -28,6 +30,9 @@ const CALLS_MAX: usize = 256;
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 type LocalFuture = Pin<Box<dyn Future<Output = ()>>>;
+
+/// The result for each partition. `None` means that no record matches.
+pub(super) type ListedOffsets = Vec<(TopicPartition, Result<Option<Offset>, KafkaError>)>;
 
 enum Mail {
     Job(Box<dyn FnOnce(Rc<Session>) -> LocalFuture + Send>),
@@ -127,6 +132,24 @@ impl Bridge {
             let connection = session.connection(node, lane).await?;
             let version = connection.version(api, version_max)?;
             Ok(connection.call(version, &build(version)).await?)
+        })
+        .await
+    }
+
+    /// Asks one broker for an offset of each of these partitions, without retries.
+    pub(super) async fn list_offsets(
+        &self,
+        (node, lane): (NodeId, Lane),
+        keys: Vec<TopicPartition>,
+        spec: OffsetSpec,
+    ) -> Result<ListedOffsets, KafkaError> {
+        self.submit(move |session| async move {
+            let connection = session.connection(node, lane).await?;
+            let queries = Vec::from_iter(keys.iter().map(|key| (key.clone(), spec)));
+            let timeout = session.settings.options.request_timeout;
+            let offsets = list_offsets_at(&connection, &queries, timeout).await?;
+            let offsets = offsets.into_iter().map(|it| it.map_err(KafkaError::from));
+            Ok(keys.into_iter().zip(offsets).collect())
         })
         .await
     }

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::{join, join_all, join3};
-use ringlog_client::client::{Admin, Client, ClientError, QuorumView, Reassignment, TopicView};
+use ringlog_client::client::{
+    Admin, Client, ClientError, OffsetSpec, QuorumView, Reassignment, TopicView,
+};
 use ringlog_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use ringlog_protocol::types::{NodeId, Timestamp, TopicPartition};
 use ringlog_protocol::{LogDirUsage, RemoteLog};
@@ -19,7 +21,6 @@ use super::ages::Ages;
 use super::bridge::{Bridge, Lane};
 use super::error::KafkaError;
 use super::groups;
-use super::offsets::{self, EARLIEST, EARLIEST_LOCAL, LATEST, Led};
 use super::snapshot::{Broker, Quorum, QuorumNode, Snapshot};
 use super::topics::{self, Logs};
 
@@ -31,6 +32,9 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request that fails after this long has timed out.
 const SLOW_FAILURE: Duration = Duration::from_secs(3);
+
+/// The partitions that one broker leads.
+type Led = Vec<TopicPartition>;
 
 pub(super) struct Collector {
     name: String,
@@ -222,11 +226,8 @@ fn led_partitions(topics: &[TopicView]) -> BTreeMap<NodeId, Led> {
             let Some(leader) = partition.leader else {
                 continue;
             };
-            let led = leaders.entry(leader).or_default();
-            match led.last_mut() {
-                Some((name, indexes)) if *name == topic.name => indexes.push(partition.partition),
-                _ => led.push((Arc::clone(&topic.name), vec![partition.partition])),
-            }
+            let key = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
+            leaders.entry(leader).or_default().push(key);
         }
     }
     leaders
@@ -260,8 +261,8 @@ async fn logs_of(bridge: &Bridge, node: NodeId, led: Led, timeout: Option<KafkaE
         request.with_unknown_tagged_fields(LogDirUsage::request_tags())
     };
     let (starts, ends, directories) = join3(
-        offsets::list(bridge, route, &led, EARLIEST),
-        offsets::list(bridge, route, &led, LATEST),
+        bridge.list_offsets(route, led.clone(), OffsetSpec::EarliestIfKnown),
+        bridge.list_offsets(route, led.clone(), OffsetSpec::Latest),
         bridge.request(route, i16::MAX, all_directories),
     )
     .await;
@@ -273,7 +274,8 @@ async fn logs_of(bridge: &Bridge, node: NodeId, led: Led, timeout: Option<KafkaE
     let tiered = directories.as_ref().map(|it| tiered_partitions(led, it));
     let mut local_starts = None;
     if let Some(tiered) = tiered.ok().filter(|it| !it.is_empty()) {
-        local_starts = Some(offsets::list(bridge, route, &tiered, EARLIEST_LOCAL).await);
+        let listed = bridge.list_offsets(route, tiered, OffsetSpec::EarliestLocal);
+        local_starts = Some(listed.await);
     }
     Logs {
         starts,
@@ -292,7 +294,7 @@ fn tiered_partitions(mut led: Led, response: &DescribeLogDirsResponse) -> Led {
             tiered.insert(topic.name.as_str());
         }
     }
-    led.retain(|(name, _)| tiered.contains(&**name));
+    led.retain(|key| tiered.contains(&*key.topic));
     led
 }
 

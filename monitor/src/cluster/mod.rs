@@ -21,7 +21,6 @@ mod transactions;
 
 pub use error::KafkaError;
 pub use handle::Cluster;
-pub use offsets::{EARLIEST, LAST_STABLE, LATEST};
 pub use rate::Rate;
 pub use records::{FetchLimits, Fetched, Record};
 pub(crate) use settings::ClientSettings;

@@ -27,7 +27,8 @@ impl Rate {
     /// Returns `None` if a part cannot be read. A new part joins the sum with its first value, so
     /// that creating a topic does not blank the cluster's rate.
     pub(super) fn sum(rates: impl IntoIterator<Item = Rate>) -> Option<f64> {
-        let (mut sum, mut is_empty) = (None, true);
+        let mut sum = None;
+        let mut is_empty = true;
         for rate in rates {
             if rate.missed_seconds.is_some() {
                 return None;

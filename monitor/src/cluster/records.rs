@@ -8,16 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use ringlog_protocol::StrBytes;
 use ringlog_protocol::batch::{BatchIter, BatchView, CrcCheck, Decompressor, RecordIter, ScanEnd};
-use ringlog_protocol::messages::FetchRequest;
 use ringlog_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ringlog_protocol::messages::fetch_response::PartitionData;
+use ringlog_protocol::messages::{FetchRequest, TopicName};
 use ringlog_protocol::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, Timestamp};
 
 use super::bridge::{Bridge, Lane};
 use super::error::KafkaError;
 use super::handle::Cluster;
-use super::offsets::{by_leader, topic_name};
+use super::offsets::by_leader;
 use super::snapshot::Topic;
 
 /// The last version of Fetch that identifies topics by name.
@@ -181,7 +182,7 @@ pub(super) async fn fetch(
                 .with_partition_max_bytes(bytes(limits.partition_bytes))
         });
         FetchTopic::default()
-            .with_topic(topic_name(name))
+            .with_topic(TopicName(StrBytes::from_string(name.to_string())))
             .with_partitions(partitions.collect())
     });
     let request = FetchRequest::default()

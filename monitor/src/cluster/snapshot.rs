@@ -1,12 +1,13 @@
 //! What the collector knows about a cluster at one moment.
 //!
 //! Times are milliseconds since 1970, sizes are bytes, and rates are smoothed values per second.
-//! A figure that could not be read is `None`, and so is a sum that lacks a part. Only a sum of lags
-//! can be partial, and then says so.
+//! A figure that could not be read is `None`, and so is a sum that lacks a part. Only a total of
+//! lags or ages can be partial, and then says so.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_client::client::Total;
 use ringlog_protocol::types::{NodeId, Offset, PartitionIndex, Timestamp};
 use serde::Serialize;
 
@@ -208,10 +209,11 @@ pub struct Group {
     pub partitions: Vec<GroupPartition>,
     pub member_count: usize,
     pub topics: Vec<Arc<str>>,
-    /// These three are as in [`Lag`].
+    /// These four are as in [`Lag`].
     pub lag: Option<i64>,
     pub is_lag_partial: bool,
     pub lag_seconds: Option<f64>,
+    pub is_age_partial: bool,
     pub consumed_per_second: Rate,
     /// The recent polls that found new commits while the group had no members.
     #[serde(skip)]
@@ -235,6 +237,12 @@ impl Group {
         let mut partitions = self.partitions.iter();
         !self.is_stale && partitions.all(|it| it.committed_offset.is_none() || it.lag.is_some())
     }
+
+    /// Returns whether the age of each of those lags is known too.
+    pub fn is_age_measured(&self) -> bool {
+        let mut lagging = self.partitions.iter().filter(|it| it.lag > Some(0));
+        self.is_measured() && lagging.all(|it| it.lag_seconds.is_some())
+    }
 }
 
 /// The lag of several partitions.
@@ -246,25 +254,23 @@ pub struct Lag {
     /// Whether a partition that may have records has an unknown lag.
     #[serde(rename = "is_lag_partial")]
     pub is_partial: bool,
-    /// The age of the oldest unconsumed record. `None` until one has been read.
+    /// The age of the oldest unconsumed record. `None` if no partition's is known.
     #[serde(rename = "lag_seconds")]
     pub seconds: Option<f64>,
+    /// Whether a partition that may have records has an unknown age.
+    pub is_age_partial: bool,
 }
 
 impl Lag {
     pub fn of<'a>(partitions: impl Iterator<Item = &'a GroupPartition> + Clone) -> Lag {
-        let known = partitions.clone().filter_map(|it| it.lag);
-        let records = known.reduce(i64::saturating_add);
-        let is_partial = (partitions.clone()).any(|it| it.lag.is_none() && !it.is_empty);
-        let lagging = partitions.filter(|it| it.lag > Some(0));
-        let seconds = match records {
-            Some(0) if !is_partial => Some(0.0),
-            _ => lagging.filter_map(|it| it.lag_seconds).reduce(f64::max),
-        };
+        let used = partitions.filter(|it| it.lag.is_some() || !it.is_empty);
+        let records = Total::of(used.clone().map(|it| it.lag), i64::saturating_add);
+        let seconds = Total::of(used.map(|it| it.lag_seconds), f64::max);
         Lag {
-            records,
-            is_partial,
-            seconds,
+            records: records.value,
+            is_partial: records.is_partial,
+            seconds: seconds.value,
+            is_age_partial: seconds.is_partial,
         }
     }
 }
@@ -381,20 +387,25 @@ mod tests {
 
     #[test]
     fn a_sum_of_lags_says_what_it_lacks() {
-        let partition = |lag, is_empty| GroupPartition {
+        let partition = |lag, lag_seconds, is_empty| GroupPartition {
             lag,
+            lag_seconds,
             is_empty,
             ..GroupPartition::default()
         };
-        let (done, unknown) = (partition(Some(0), false), partition(None, false));
+        let done = partition(Some(0), Some(0.0), false);
+        let late = partition(Some(3), Some(9.0), false);
+        let unread = partition(Some(4), None, false);
+        let unknown = partition(None, None, false);
+        let empty = partition(None, None, true);
         let sum = |partitions: &[&GroupPartition]| {
             let lag = Lag::of(partitions.iter().copied());
-            (lag.records, lag.is_partial, lag.seconds)
+            (lag.records, lag.is_partial, lag.seconds, lag.is_age_partial)
         };
-        assert_eq!(sum(&[]), (None, false, None));
-        assert_eq!(sum(&[&unknown]), (None, true, None));
-        assert_eq!(sum(&[&done, &unknown]), (Some(0), true, None));
-        let empty = partition(None, true);
-        assert_eq!(sum(&[&done, &empty]), (Some(0), false, Some(0.0)));
+        assert_eq!(sum(&[]), (None, false, None, false));
+        assert_eq!(sum(&[&unknown]), (None, true, None, true));
+        assert_eq!(sum(&[&done, &unknown]), (Some(0), true, Some(0.0), true));
+        assert_eq!(sum(&[&late, &unread]), (Some(7), false, Some(9.0), true));
+        assert_eq!(sum(&[&done, &empty]), (Some(0), false, Some(0.0), false));
     }
 }

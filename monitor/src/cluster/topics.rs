@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ringlog_client::client::{Admin, Reassignment, TopicView};
-use ringlog_protocol::messages::{DescribeLogDirsResponse, ListOffsetsResponse};
+use ringlog_protocol::messages::DescribeLogDirsResponse;
 use ringlog_protocol::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, TopicPartition};
 use ringlog_protocol::{LogDirUsage, RemoteLog};
 
+use super::bridge::ListedOffsets;
 use super::collector::Responses;
 use super::error::KafkaError;
 use super::handle::Cluster;
@@ -16,10 +17,10 @@ use super::snapshot::{Disk, Move, Partition, Snapshot, Topic};
 
 /// What one broker reported about its logs.
 pub(super) struct Logs {
-    pub(super) starts: Result<ListOffsetsResponse, KafkaError>,
+    pub(super) starts: Result<ListedOffsets, KafkaError>,
     /// Of the partitions of tiered topics, if the broker leads any.
-    pub(super) local_starts: Option<Result<ListOffsetsResponse, KafkaError>>,
-    pub(super) ends: Result<ListOffsetsResponse, KafkaError>,
+    pub(super) local_starts: Option<Result<ListedOffsets, KafkaError>>,
+    pub(super) ends: Result<ListedOffsets, KafkaError>,
     pub(super) directories: Result<DescribeLogDirsResponse, KafkaError>,
 }
 
@@ -62,7 +63,8 @@ pub(super) fn build(snapshot: &mut Snapshot, from: &Responses, previous: &Snapsh
         let topic = topic_of(view, previous.topics.get(&view.name));
         snapshot.topics.insert(Arc::clone(&topic.name), topic);
     }
-    let (mut copied, mut measured) = (Copied::new(), BTreeSet::new());
+    let mut copied = Copied::new();
+    let mut measured = BTreeSet::new();
     for (&node, logs) in &from.logs {
         set_offsets(snapshot, &logs.starts, |it, start| {
             it.start_offset = Some(start);
@@ -164,20 +166,15 @@ fn partition_mut(topic: &mut Topic, index: PartitionIndex) -> Option<&mut Partit
 
 fn set_offsets(
     snapshot: &mut Snapshot,
-    response: &Result<ListOffsetsResponse, KafkaError>,
+    response: &Result<ListedOffsets, KafkaError>,
     set: fn(&mut Partition, Offset),
 ) {
-    for listed in response.iter().flat_map(|response| &response.topics) {
-        let Some(topic) = snapshot.topics.get_mut(listed.name.as_str()) else {
-            continue;
-        };
-        for found in &listed.partitions {
-            if let Some(partition) = partition_mut(topic, found.partition_index)
-                && found.error_code == 0
-                && found.offset >= 0
-            {
-                set(partition, found.offset);
-            }
+    for (key, offset) in response.iter().flatten() {
+        if let Ok(Some(offset)) = offset
+            && let Some(topic) = snapshot.topics.get_mut(&key.topic)
+            && let Some(partition) = partition_mut(topic, key.partition)
+        {
+            set(partition, *offset);
         }
     }
 }
@@ -188,9 +185,11 @@ fn set_sizes<'a>(
     response: &'a DescribeLogDirsResponse,
     copied: &mut Copied<'a>,
 ) {
-    let (mut disks, mut broker_size) = (Vec::new(), 0);
+    let mut disks = Vec::new();
+    let mut broker_size = 0;
     for directory in &response.results {
-        let (mut disk_size, mut replicas) = (0, 0);
+        let mut disk_size = 0;
+        let mut replicas = 0;
         for listed in &directory.topics {
             let Some(topic) = snapshot.topics.get_mut(listed.name.as_str()) else {
                 continue;

@@ -140,7 +140,8 @@ impl Charts<'_> {
         let rankings = &self.cx.app.history(&self.cx.cluster).rankings;
         let ranked = rankings.get(self.cx, metric, &self.range).await;
         self.has_failed |= ranked.is_err();
-        let (ranked, mut seen) = (ranked.unwrap_or_default(), BTreeSet::new());
+        let ranked = ranked.unwrap_or_default();
+        let mut seen = BTreeSet::new();
         let subjects = ranked.iter().chain(present).filter(|it| seen.insert(*it));
         let mut all = subjects.filter_map(|it| Some((label(it)?, metric, it.clone())));
         let mut lines: Vec<Line> = all.by_ref().take(count).collect();
@@ -155,7 +156,9 @@ impl Charts<'_> {
 
     /// If the database fails, the charts are empty and say so.
     pub(crate) async fn read(self) -> Vec<Chart> {
-        let (cx, range, cluster) = (self.cx, &self.range, self.cx.cluster.name());
+        let cx = self.cx;
+        let range = &self.range;
+        let cluster = self.cx.cluster.name();
         let mut ids = vec![Metric::BROKERS.series(cluster, "")];
         for (_, metric, subject) in self.plans.iter().flat_map(|plan| &plan.lines) {
             ids.push(metric.series(cluster, subject));

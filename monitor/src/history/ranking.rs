@@ -37,7 +37,8 @@ impl Rankings {
         if let Some(subjects) = self.recent(metric, &choice) {
             return Ok(subjects);
         }
-        let (started, store) = (Instant::now(), &cx.app.store);
+        let started = Instant::now();
+        let store = &cx.app.store;
         let read = store.subjects(cx.cluster.name(), metric.name, range.tier, range.period());
         let mut summaries = read.await?;
         summaries.sort_by(|a, b| metric.weight(b.1).total_cmp(&metric.weight(a.1)));
@@ -52,7 +53,8 @@ impl Rankings {
     }
 
     fn recent(&self, metric: Metric, choice: &[String; 3]) -> Option<Arc<[String]>> {
-        let (mut rankings, now) = (self.0.lock().unwrap(), Instant::now());
+        let mut rankings = self.0.lock().unwrap();
+        let now = Instant::now();
         rankings.retain(|it| it.expires_at > now);
         let found = (rankings.iter()).find(|it| it.metric == metric && it.choice == *choice);
         found.map(|it| Arc::clone(&it.subjects))

@@ -128,11 +128,8 @@ fn sample(samples: &mut Samples, snapshot: &Snapshot) {
             id,
             measured.and_then(|it| Some(it.lag? as f64)),
         );
-        samples.add(
-            Metric::LAG_SECONDS,
-            id,
-            measured.and_then(|it| it.lag_seconds),
-        );
+        let age = group.lag_seconds.filter(|_| group.is_age_measured());
+        samples.add(Metric::LAG_SECONDS, id, age);
         samples.add(Metric::CONSUMED, id, group.consumed_per_second.get());
     }
     for broker in snapshot.brokers.values().filter(|broker| broker.is_up) {

@@ -50,7 +50,8 @@ impl Samples<'_> {
 
     /// Samples that cannot be written are lost, which leaves a gap in the charts.
     pub(super) async fn write(&mut self, store: &Store, time_s: i64) {
-        let (mut rows, unnamed) = (take(&mut self.rows), take(&mut self.unnamed));
+        let mut rows = take(&mut self.rows);
+        let unnamed = take(&mut self.unnamed);
         rows.sort_by_key(|row| row.0);
         rows.dedup_by_key(|row| row.0);
         let write = async {

@@ -286,7 +286,8 @@ fn explain(scrapers: &mut [Scraper]) -> Waits {
 pub(super) async fn run(app: Arc<App>, cluster: Arc<Cluster>) {
     let urls = &cluster.config().metrics_urls;
     let mut scrapers: Vec<Scraper> = urls.iter().map(|it| Scraper::new(it)).collect();
-    let (mut discovery, mut samples) = (Discovery::default(), Samples::new(cluster.name()));
+    let mut discovery = Discovery::default();
+    let mut samples = Samples::new(cluster.name());
     let mut ticks = tokio::time::interval(app.config.interval().max(Duration::from_secs(1)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

@@ -67,7 +67,11 @@ struct Overview<'a> {
     problems: Vec<Problem>,
     /// Of this cluster.
     firing_alerts: usize,
+    #[serde(skip)]
     totals: &'a Totals,
+    /// `None` until the cluster has responded.
+    #[serde(rename = "totals")]
+    known_totals: Option<&'a Totals>,
     brokers: Vec<&'a Broker>,
     busiest_topics: Vec<&'a Topic>,
     largest_topics: Vec<&'a Topic>,
@@ -78,7 +82,7 @@ struct Overview<'a> {
 impl Overview<'_> {
     /// Returns a total, unless the cluster has never responded.
     fn count(&self, count: impl Number) -> String {
-        format::count(count.value().filter(|_| self.taken_at > 0))
+        format::count(count.value().filter(|_| self.known_totals.is_some()))
     }
 }
 
@@ -143,6 +147,7 @@ async fn overview<'a>(cx: &Context, snapshot: &'a Snapshot) -> Overview<'a> {
         problems,
         firing_alerts: cx.app.alerts.firing_count(|it| cx.cluster.shows(it)),
         totals: &snapshot.totals,
+        known_totals: (snapshot.taken_at > 0).then_some(&snapshot.totals),
         brokers: snapshot.brokers.values().collect(),
         busiest_topics: top(topics(), |topic| topic.records_per_second),
         largest_topics: top(topics(), |topic| topic.size.value()),

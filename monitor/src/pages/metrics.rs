@@ -28,7 +28,8 @@ struct MetricsPage<'a> {
 
 /// Adds the charts of the groups and topics with the highest values.
 async fn add_rankings(charts: &mut Charts<'_>, cx: &Context) {
-    let (snapshot, rights) = (cx.cluster.snapshot(), &cx.cluster.rights);
+    let snapshot = cx.cluster.snapshot();
+    let rights = &cx.cluster.rights;
     let groups = Vec::from_iter(snapshot.groups.keys().map(ToString::to_string));
     // Permissions for a group follow from its topics, which only the snapshot has.
     let group = |id: &str| {

@@ -39,7 +39,8 @@ pub(super) fn topic<'a>(snapshot: &'a Snapshot, name: &str) -> Result<&'a Topic>
 pub(super) fn all_changed<T, E: Into<KafkaError>>(
     results: impl IntoIterator<Item = Result<T, E>>,
 ) -> Result<Vec<T>> {
-    let (mut changed, mut errors) = (Vec::new(), Vec::<KafkaError>::new());
+    let mut changed = Vec::new();
+    let mut errors = Vec::<KafkaError>::new();
     for result in results {
         match result {
             Ok(value) => changed.push(value),

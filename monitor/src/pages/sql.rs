@@ -77,7 +77,8 @@ fn example(query: &str, topic: &str) -> String {
 }
 
 fn link(cx: &Context, topic: &str, query: &str, is_committed_only: bool) -> String {
-    let (topic, query) = (encode(topic), encode(query));
+    let topic = encode(topic);
+    let query = encode(query);
     let committed = if is_committed_only {
         "&committed=true"
     } else {
@@ -203,7 +204,8 @@ fn is_committed_only(cx: &Context) -> bool {
 }
 
 async fn run(cx: &Context, rows_max: usize) -> Result<Outcome> {
-    let (query, is_committed_only) = (cx.param("query"), is_committed_only(cx));
+    let query = cx.param("query");
+    let is_committed_only = is_committed_only(cx);
     let owned = cx.clone();
     let open = move |topic: &Topic| {
         let may_read = owned.cluster.rights.reads(&topic.name);

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{ControlFlow, Range};
 use std::time::{Duration, Instant};
 
+use ringlog_client::client::OffsetSpec;
 use ringlog_protocol::types::{Offset, PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -203,10 +204,14 @@ impl Scan {
         let ends = ranges.iter().map(|(index, it)| ((*index).into(), it.end));
         page.ends = Cursor(ends.collect());
         let (cut_time, cuts) = match search.boundary() {
-            Start::Time(time) => (time, reader.offsets(&partitions, time).await?),
+            Start::Time(time) => {
+                let spec = OffsetSpec::Timestamp(time);
+                (time, reader.offsets(&partitions, spec).await?)
+            }
             _ => (Timestamp::MIN, BTreeMap::new()),
         };
-        let (count, record_size) = (ranges.len().max(1), record_size(topic));
+        let count = ranges.len().max(1);
+        let record_size = record_size(topic);
         let mut lanes = BTreeMap::new();
         for (partition, mut log) in ranges {
             let id = LaneId::from(partition);
@@ -337,7 +342,8 @@ impl Scan {
 
     fn finish(mut self) -> Page {
         let direction = self.search.direction();
-        let (mut origins, mut positions) = (Cursor::default(), Cursor::default());
+        let mut origins = Cursor::default();
+        let mut positions = Cursor::default();
         let mut has_passed = false;
         for (&id, lane) in &self.lanes {
             let position = lane.position(direction);

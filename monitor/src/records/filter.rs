@@ -170,7 +170,8 @@ fn original_range(
     range: Range<usize>,
     sizes: impl Iterator<Item = (usize, usize)>,
 ) -> Range<usize> {
-    let (mut passed, mut original) = (0, 0..0);
+    let mut passed = 0;
+    let mut original = 0..0;
     for (size, original_size) in sizes {
         if passed >= range.end {
             break;

@@ -5,12 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::try_join;
+use ringlog_client::client::OffsetSpec;
 use ringlog_protocol::types::{Offset, PartitionIndex};
 
 use super::render::Renderer;
-use crate::cluster::{
-    Cluster, EARLIEST, FetchLimits, Fetched, KafkaError, LAST_STABLE, LATEST, Topic,
-};
+use crate::cluster::{Cluster, FetchLimits, Fetched, KafkaError, Topic};
 
 /// The first fetch is small, because most pages need few records. Each later one is twice as large.
 const PARTITION_BYTES_MIN: usize = 64 << 10;
@@ -52,14 +51,12 @@ impl Reader {
     /// Returns the offsets that can be read now.
     pub(crate) async fn ranges(&self, partitions: &[PartitionIndex]) -> Result<Ranges, KafkaError> {
         let end = if self.limits.is_committed_only {
-            LAST_STABLE
+            OffsetSpec::LastStable
         } else {
-            LATEST
+            OffsetSpec::Latest
         };
-        let (starts, ends) = (
-            self.offsets(partitions, EARLIEST),
-            self.offsets(partitions, end),
-        );
+        let starts = self.offsets(partitions, OffsetSpec::Earliest);
+        let ends = self.offsets(partitions, end);
         let (starts, ends) = try_join(starts, ends).await?;
         let range = |(index, start)| Some((index, start..*ends.get(&index)?));
         Ok(starts.into_iter().filter_map(range).collect())
@@ -69,9 +66,9 @@ impl Reader {
     pub(crate) async fn offsets(
         &self,
         partitions: &[PartitionIndex],
-        lookup: i64,
+        spec: OffsetSpec,
     ) -> Result<BTreeMap<PartitionIndex, Offset>, KafkaError> {
-        self.cluster.offsets(&self.topic, partitions, lookup).await
+        self.cluster.offsets(&self.topic, partitions, spec).await
     }
 
     /// Fetches once. A position that retention has passed moves to the start of the log.
@@ -84,7 +81,7 @@ impl Reader {
         let outside = fetched.iter().filter(|it| it.is_out_of_range());
         let outside: Vec<_> = outside.map(|it| it.partition).collect();
         if !outside.is_empty() {
-            let mut starts = self.offsets(&outside, EARLIEST).await?;
+            let mut starts = self.offsets(&outside, OffsetSpec::Earliest).await?;
             starts.retain(|index, start| positions.get(index).is_some_and(|it| it < start));
             fetched.retain(|it| !starts.contains_key(&it.partition));
             fetched.extend(cluster.fetch(&self.topic, &starts, limits).await?);

@@ -236,7 +236,9 @@ fn read_rows(
     meter: &Meter,
 ) -> Result<Vec<Vec<Value>>, SqlError> {
     let column_count = statement.column_count();
-    let (mut rows, mut result, mut size) = (statement.query([])?, Vec::new(), 0);
+    let mut rows = statement.query([])?;
+    let mut result = Vec::new();
+    let mut size = 0;
     while let Some(row) = rows.next()? {
         let mut cells = Vec::new();
         for column in 0..column_count {

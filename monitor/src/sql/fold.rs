@@ -235,7 +235,8 @@ fn lock(groups: &Mutex<Groups>) -> MutexGuard<'_, Groups> {
 pub(super) fn register(db: &Connection, meter: &Arc<Meter>) -> Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8;
     let shared = Arc::new(Mutex::new(Groups::default()));
-    let (groups, meter) = (Arc::clone(&shared), Arc::clone(meter));
+    let groups = Arc::clone(&shared);
+    let meter = Arc::clone(meter);
     db.create_scalar_function(FOLD, -1, flags, move |call| {
         let mut groups = lock(&groups);
         let is_new = groups.fold(call);

@@ -432,7 +432,9 @@ impl Rows<'_> {
         let aliases: BTreeSet<String> = aliases.map(Token::unquoted).collect();
         // Among the results, an alias in double quotes would become a string.
         let is_alias = |it: &Token| it.text.starts_with('"') && aliases.contains(&it.unquoted());
-        let (mut expressions, mut keys, mut named) = (Vec::new(), Vec::new(), String::new());
+        let mut expressions = Vec::new();
+        let mut keys = Vec::new();
+        let mut named = String::new();
         for (index, column) in self.columns.iter().enumerate() {
             if !column.is_result && contains(&column.expression, &is_alias) {
                 return None;

@@ -57,7 +57,8 @@ impl Meter {
 
     pub(super) fn count(&self, chunk: &Chunk) {
         let state = &mut *self.state();
-        let (outcome, records) = (&mut state.outcome, &chunk.records);
+        let outcome = &mut state.outcome;
+        let records = &chunk.records;
         outcome.scanned_records += records.len() as u64 + chunk.skipped_count;
         let has_error = |it: &&Rendered| it.parts().any(|part| part.error().is_some());
         outcome.undecoded_records += records.iter().filter(has_error).count() as u64;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::time::Instant;
 
+use ringlog_client::client::OffsetSpec;
 use ringlog_protocol::types::{Offset, PartitionIndex, Timestamp};
 use tokio::runtime::Handle;
 
@@ -67,7 +68,8 @@ impl Source for TopicSource {
         partitions: &[PartitionIndex],
         time: Timestamp,
     ) -> Result<BTreeMap<PartitionIndex, Offset>, KafkaError> {
-        self.runtime.block_on(self.reader.offsets(partitions, time))
+        let spec = OffsetSpec::Timestamp(time);
+        self.runtime.block_on(self.reader.offsets(partitions, spec))
     }
 
     fn read(
@@ -79,7 +81,9 @@ impl Source for TopicSource {
         let fetch = self
             .runtime
             .block_on(self.reader.fetch(&positions.collect()));
-        let (mut chunk, mut size, mut has_advanced) = (Chunk::default(), 0, false);
+        let mut chunk = Chunk::default();
+        let mut size = 0;
+        let mut has_advanced = false;
         let until = Instant::now() + RENDER_TIME_MAX;
         for fetched in fetch? {
             let Some(range) = ranges.get_mut(&fetched.partition) else {

@@ -100,7 +100,8 @@ pub(super) fn join(tokens: &[Token]) -> String {
 
 /// Drops comments. Returns `None` if the parentheses are unbalanced or nested too deeply.
 pub(super) fn split(mut sql: &str) -> Option<Vec<Token>> {
-    let (mut levels, mut follows_space) = (vec![Vec::<Token>::new()], false);
+    let mut levels = vec![Vec::<Token>::new()];
+    let mut follows_space = false;
     while !sql.is_empty() {
         let (kind, size) = next_token(sql)?;
         let text;

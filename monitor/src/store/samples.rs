@@ -157,7 +157,8 @@ impl Store {
         tier: usize,
         period: Range<i64>,
     ) -> Result<Vec<(i64, Range<i64>)>, StoreError> {
-        let (mut from, mut parts) = (period.start, Vec::new());
+        let mut from = period.start;
+        let mut parts = Vec::new();
         for &(step, _) in TIERS[..=tier].iter().rev() {
             let until = match step {
                 0 => period.end,

@@ -347,7 +347,8 @@ async fn alerts_and_their_settings_are_replaced_by_id() {
 #[tokio::test]
 async fn subjects_are_those_with_samples_in_the_period_until_their_names_expire() {
     let (store, _directory, _lock) = open().await;
-    let (start, day) = (1_800_000_000, Store::NAMING_PERIOD_S);
+    let start = 1_800_000_000;
+    let day = Store::NAMING_PERIOD_S;
     let names = Vec::from_iter((0..20).map(|id| (id, format!("组 {id}"))));
     for _ in 0..2 {
         store.name_series("c", "lag", start, &names).await.unwrap();

@@ -144,7 +144,8 @@ async fn roles_are_enforced_and_changes_to_users_apply_at_once() {
 #[tokio::test]
 async fn a_stale_form_does_not_bring_back_a_role() {
     let site = Site::start().await;
-    let (admin, path) = (site.admin().await, "/users/operator");
+    let admin = site.admin().await;
+    let path = "/users/operator";
     site.user("operator").await;
     admin.change(path, &[("role", "viewer")]).await;
     for (role, status) in [("operator", 200), ("admin", 409)] {
@@ -162,7 +163,8 @@ async fn a_stale_form_does_not_bring_back_a_role() {
 #[tokio::test]
 async fn a_logout_during_an_outage_of_the_database_lasts() {
     let mut site = Site::start().await;
-    let (admin, anonymous) = (site.admin().await, site.anonymous());
+    let admin = site.admin().await;
+    let anonymous = site.anonymous();
     let path = site.config.database.strip_prefix("sqlite:").unwrap();
     let database = rusqlite::Connection::open(path).unwrap();
     let rename_until = async |columns: &str, status: u16| {

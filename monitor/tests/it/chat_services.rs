@@ -142,7 +142,8 @@ async fn add_robot(admin: &Visitor, kind: &str, url: &str, secret: &str) -> Stri
 
 #[tokio::test]
 async fn each_rejection_is_reported_with_the_cause_that_the_service_gives() {
-    let (site, (base, services)) = (Site::start().await, serve().await);
+    let site = Site::start().await;
+    let (base, services) = serve().await;
     let admin = site.admin().await;
     for (kind, path, token, expected) in [
         ("slack", SLACK, "revoked", "404 Not Found no_service"),
@@ -176,7 +177,8 @@ async fn each_rejection_is_reported_with_the_cause_that_the_service_gives() {
 #[tokio::test]
 async fn a_large_alert_fits_each_service_and_obeys_its_limits() {
     const TOPIC_COUNT: usize = 10;
-    let (site, (base, services)) = (Site::start().await, serve().await);
+    let site = Site::start().await;
+    let (base, services) = serve().await;
     let admin = site.admin().await;
     let is_up = |page: &Value| page["totals"]["brokers_up"] == 1;
     admin.json_when("/clusters/test", is_up).await;

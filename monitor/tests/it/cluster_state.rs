@@ -65,7 +65,8 @@ async fn deleting_records_covers_a_partition_that_the_last_poll_lacks() {
         assert!(results.unwrap()[0].result.is_ok());
     });
     produce(&site, "t", 1, 5);
-    let (topic, contents) = (url("/topics/t", &[]), url("/topics/t/contents", &[]));
+    let topic = url("/topics/t", &[]);
+    let contents = url("/topics/t/contents", &[]);
     let empty = url("/topics/t/empty", &[]);
     admin.change(&empty, &[("confirm", "t")]).await;
     let is_grown = |it: &Value| it["partitions"]["rows"][1]["end_offset"] == 5;
@@ -110,7 +111,8 @@ async fn a_reset_covers_whole_topics_applies_once_and_is_not_consumption() {
     create_topic(&admin, "t", "3").await;
     produce(&site, "t", 0, 9);
     commit(&site, "g", "t", 1);
-    let (id, groups) = (("id", "g"), url("/consumers", &[]));
+    let id = ("id", "g");
+    let groups = url("/consumers", &[]);
     let has_rate = |it: &Value| it["groups"]["rows"][0]["consumed_per_second"] == 0.0;
     admin.json_when(&groups, has_rate).await;
 
@@ -138,7 +140,8 @@ async fn a_reset_covers_whole_topics_applies_once_and_is_not_consumption() {
 #[tokio::test]
 async fn rankings_come_from_the_history_which_outlasts_an_outage_and_a_restart() {
     let mut site = Site::start().await;
-    let (admin, metrics) = (site.admin().await, url("/metrics", &[]));
+    let admin = site.admin().await;
+    let metrics = url("/metrics", &[]);
     for name in ["a", "b", "c", "d", "e", "f", "z"] {
         create_topic(&admin, name, "1").await;
     }
@@ -156,7 +159,8 @@ async fn rankings_come_from_the_history_which_outlasts_an_outage_and_a_restart()
     let page = admin.json_when(&metrics, has_recovered).await;
     let groups = "Groups with the most lag, in records";
     assert!(line_names(&page, groups).contains(&"recovered".to_owned()));
-    let (latency, stalls) = (url("/latency", &[]), "Reactor stall, p99");
+    let latency = url("/latency", &[]);
+    let stalls = "Reactor stall, p99";
     let has_stalls = |it: &Value| !values(it, stalls).is_empty();
     admin.json_when(&latency, has_stalls).await;
 
@@ -169,10 +173,8 @@ async fn rankings_come_from_the_history_which_outlasts_an_outage_and_a_restart()
     assert_eq!(line_names(&page, "Largest topics"), ["a", "z"]);
     assert_eq!(line_names(&page, "Use of the fullest disk"), ["Broker 1"]);
     assert!(has_stalls(&admin.json(&latency).await));
-    let totals = &admin.json("/clusters/test").await["totals"];
-    for name in ["size", "lag", "records_per_second", "consumed_per_second"] {
-        assert_eq!(totals[name], Value::Null, "{name}");
-    }
+    let dashboard = admin.json("/clusters/test").await;
+    assert_eq!(dashboard.get("totals"), Some(&Value::Null));
 }
 
 #[tokio::test]

@@ -54,7 +54,8 @@ async fn an_operator_changes_only_the_rules_of_permitted_clusters() {
 #[tokio::test]
 async fn the_blacklist_of_kafka_eagle_hides_topics_from_admins_too() {
     const TOPICS: &str = "/clusters/test/topics";
-    let (mut site, directory) = (Site::start().await, tempfile::tempdir().unwrap());
+    let mut site = Site::start().await;
+    let directory = tempfile::tempdir().unwrap();
     let admin = site.admin().await;
     for name in ["open", "salaries"] {
         admin.change(TOPICS, &[("name", name)]).await;

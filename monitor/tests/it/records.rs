@@ -16,12 +16,14 @@ async fn start(records: &[(i32, i64)]) -> (Site, Visitor) {
     let admin = site.admin().await;
     let form = [("name", "t"), ("partitions", "3"), ("retention_ms", "-1")];
     admin.change(&url("/topics", &[]), &form).await;
-    let (records, count) = (records.to_vec(), records.len());
+    let records = records.to_vec();
+    let count = records.len();
     with_client(&site, move |client| {
         let records = records.clone();
         async move {
             let producer = Producer::new(&client, ProducerOptions::default()).unwrap();
-            let (topic, mut deliveries) = (producer.topic("t").await.unwrap(), Vec::new());
+            let topic = producer.topic("t").await.unwrap();
+            let mut deliveries = Vec::new();
             for (number, (partition, seconds)) in records.into_iter().enumerate() {
                 let value = json!({ "n": number }).to_string();
                 let record = ProducerRecord {
@@ -171,7 +173,8 @@ async fn typed_filters_and_headers_find_and_show_their_record() {
     let site = Site::start().await;
     let admin = site.admin().await;
     create_topic(&admin, "t", "1").await;
-    let (long, huge) = ("x".repeat(1000), "y".repeat(600_000));
+    let long = "x".repeat(1000);
+    let huge = "y".repeat(600_000);
     let send = url("/topics/t/records", &[]);
     let headers = format!("trace = {long}");
     let form = [

@@ -77,8 +77,10 @@ async fn a_stale_form_saves_nothing() {
 
 #[tokio::test]
 async fn a_channel_keeps_its_secret_and_leaves_its_rules_when_deleted() {
-    let (mut site, inbox) = (Site::start().await, Inbox::default());
-    let (admin, url) = (site.admin().await, inbox.serve_http().await);
+    let mut site = Site::start().await;
+    let inbox = Inbox::default();
+    let admin = site.admin().await;
+    let url = inbox.serve_http().await;
     let id = add_channel(&admin, "dingtalk", &[("url", &url), ("secret", "key")]).await;
     let path = format!("/alerts/channels/{id}");
     let changed = [("name", "c"), ("kind", "webhook"), ("url", &url)];

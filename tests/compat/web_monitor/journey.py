@@ -387,6 +387,7 @@ class Journey:
         self.nodes.stop(3)
         expect(user("#problems")).to_contain_text("down or unreachable: 3.")
         expect(user("#problems")).to_contain_text("Under-replicated partitions")
+        expect(user("#cluster-health .dot:is(.warn, .bad)")).to_have_count(1)
         names = ("dashboard", "wall", "brokers", "brokers-balance", "topics")
         pages = {name: CLUSTER_PAGES[name] for name in names} | {"topic": TOPIC_PAGES["topic"]}
         user.tour("degraded", pages)

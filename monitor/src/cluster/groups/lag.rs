@@ -70,7 +70,8 @@ fn add(snapshot: &mut Snapshot, listed: Listed, previous: &Snapshot, seconds: f6
     group.is_stale = listed.committed.is_none();
     let committed = listed.committed.or_else(|| earlier.map(committed_of));
     group.partitions = partitions(snapshot, &group, &committed.unwrap_or_default());
-    let (mut advance, mut produced) = (None, Vec::new());
+    let mut advance = None;
+    let mut produced = Vec::new();
     for partition in &mut group.partitions {
         let Some(log) = snapshot.partition(&partition.topic, partition.partition) else {
             continue;
@@ -182,6 +183,7 @@ pub(in crate::cluster) fn summarize(snapshot: &mut Snapshot) {
         group.lag = lag.records;
         group.is_lag_partial = lag.is_partial;
         group.lag_seconds = lag.seconds;
+        group.is_age_partial = lag.is_age_partial;
         let lagging = partitions.iter().filter(|it| it.lag > Some(0));
         let progressed_at = lagging.map(|it| it.progressed_at).min();
         let stalled = snapshot.taken_at - progressed_at.unwrap_or(snapshot.taken_at);
@@ -193,7 +195,8 @@ pub(in crate::cluster) fn summarize(snapshot: &mut Snapshot) {
             }
         }
     }
-    let (totals, groups) = (&mut snapshot.totals, snapshot.groups.values());
+    let totals = &mut snapshot.totals;
+    let groups = snapshot.groups.values();
     totals.groups = groups.len();
     let lacks_groups = !totals.has_all_groups || groups.clone().any(|it| it.is_stale);
     totals.is_lag_partial = lacks_groups || groups.clone().any(|it| it.is_lag_partial);
@@ -214,12 +217,14 @@ fn catch_up(group: &Group) -> Option<CatchUp> {
     if group.consumed_per_second.observed_seconds() < OBSERVED_SECONDS_MIN {
         return None;
     }
-    let (consumed, produced) = (group.consumed_per_second.get()?, group.produced_per_second?);
-    let is_close = group
-        .lag_seconds
-        .is_some_and(|it| it <= COMMIT_DELAY_SECONDS);
+    let consumed = group.consumed_per_second.get()?;
+    let produced = group.produced_per_second?;
+    let age = group.lag_seconds.filter(|_| group.is_age_measured());
+    let is_close = age.is_some_and(|it| it <= COMMIT_DELAY_SECONDS);
     Some(if consumed == 0.0 {
         CatchUp::NotConsuming
+    } else if !group.is_measured() {
+        CatchUp::Unknown
     } else if is_close || (consumed - produced).abs() <= produced * PACE_TOLERANCE {
         CatchUp::KeepingPace
     } else if consumed > produced {
@@ -293,6 +298,21 @@ mod tests {
         assert_eq!(after(300), CatchUp::CatchingUp(40.0));
         assert_eq!(after(1100), CatchUp::UpToDate);
         assert_eq!(after(i64::MAX), CatchUp::UpToDate);
+    }
+
+    #[test]
+    fn a_group_with_an_unknown_part_does_not_keep_pace() {
+        let first = poll(&Snapshot::default(), 1000, Ok(0));
+        let mut group = poll(&first, 1100, Ok(50)).groups["g"].clone();
+        group.lag_seconds = Some(1.0);
+        assert_eq!(catch_up(&group), Some(CatchUp::FallingBehind));
+        group.partitions[0].lag_seconds = Some(1.0);
+        assert_eq!(catch_up(&group), Some(CatchUp::KeepingPace));
+        group.partitions.push(GroupPartition {
+            committed_offset: Some(0),
+            ..GroupPartition::default()
+        });
+        assert_eq!(catch_up(&group), Some(CatchUp::Unknown));
     }
 
     #[test]

@@ -116,7 +116,8 @@ async fn moving(
     previous: &Snapshot,
 ) -> Result<Vec<Listed>, KafkaError> {
     let listed: BTreeSet<&str> = listed.iter().map(|it| &*it.group.id).collect();
-    let (mut missing, mut ids) = (Vec::new(), Vec::new());
+    let mut missing = Vec::new();
+    let mut ids = Vec::new();
     for group in previous.groups.values() {
         if group.coordinator == route.0
             && !listed.contains(&*group.id)

@@ -114,7 +114,8 @@ struct ChannelForm {
 impl ChannelForm {
     /// Returns the fields that the kind of channel uses, other than the secret.
     fn destination(&self) -> Result<Channel> {
-        let (url, host) = (names::trim(&self.url), names::trim(&self.host));
+        let url = names::trim(&self.url);
+        let host = names::trim(&self.host);
         if self.kind != ChannelKind::Mail {
             let url = http_url(url)
                 .ok_or(Error::invalid("alerts.url_rule").at("url"))?

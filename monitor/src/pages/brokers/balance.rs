@@ -231,7 +231,8 @@ async fn alter(cx: &Context, key: &TopicPartition, to: Option<Vec<NodeId>>) -> R
 }
 
 pub(super) async fn reassign(cx: Context, Input(input): Input<Reassignment>) -> Result<Response> {
-    let (key, ids) = (input.key(), input.replicas()?);
+    let key = input.key();
+    let ids = input.replicas()?;
     let current = placement(&cx, &key).await?;
     if ids == *current.target.as_ref().unwrap_or(&current.replicas) {
         let message = cx.t2("cluster.same_replicas", &key, shared::list(&ids));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::response::Response;
 use futures_util::future::try_join_all;
-use ringlog_client::client::{Admin, GroupOffset};
+use ringlog_client::client::{Admin, GroupOffset, OffsetSpec};
 use ringlog_protocol::types::{Offset, PartitionIndex, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -198,7 +198,8 @@ async fn compute(cx: &Context, group: &Group) -> Result<Option<Preview>> {
     let target = request.target(strategy)?;
     let committed = committed_offsets(cx, group.id.clone()).await?;
     let topics = request.topics(cx, group, &committed).await?;
-    let (mut plans, mut uncommitted) = (Vec::new(), 0);
+    let mut plans = Vec::new();
+    let mut uncommitted = 0;
     for topic in &topics {
         let mut partitions = Vec::from_iter(topic.partitions.iter().map(|it| it.index));
         partitions.retain(|index| request.partition.is_none_or(|only| only == *index));
@@ -229,7 +230,11 @@ async fn plan(
 ) -> Result<Vec<Step>> {
     let reader = cx.reader(topic, false);
     let by_time = match target {
-        Target::Time(time) => reader.offsets(&partitions, time).await?,
+        Target::Time(time) => {
+            reader
+                .offsets(&partitions, OffsetSpec::Timestamp(time))
+                .await?
+        }
         _ => BTreeMap::new(),
     };
     let ranges = reader.ranges(&partitions).await?;
@@ -289,8 +294,9 @@ pub(super) async fn apply(cx: Context, Input(reset): Input<Reset>) -> Result<Res
         .cluster
         .current_topics(Some(Vec::from_iter(names)))
         .await?;
+    let topics = BTreeMap::from_iter(topics.iter().map(|it| (&*it.name, it)));
     for key in offsets.keys() {
-        let topic = topics.iter().find(|it| it.name == key.topic);
+        let topic = topics.get(&*key.topic);
         let partition = topic.and_then(|it| it.partition(key.partition));
         partition.ok_or_else(|| Error::not_found(key))?;
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::response::Response;
 use axum::routing::{get, post};
-use ringlog_client::client::Admin;
+use ringlog_client::client::{Admin, Total};
 use ringlog_protocol::types::TopicPartition;
 use serde::{Deserialize, Serialize};
 
@@ -94,22 +94,30 @@ impl GroupPage<'_> {
         }
     }
 
-    /// Sums a count over the share partitions that report it.
-    fn total(&self, name: &str) -> Option<i64> {
+    /// Formats the sum of a count over the share partitions.
+    fn sum(&self, count_of: impl Fn(&GroupPartition) -> Option<i64>) -> String {
         let rows = self.group.partitions.iter();
-        let counts = rows.filter_map(|row| self.count_of(row, name));
-        counts.reduce(i64::saturating_add)
+        let counts = rows.map(|row| count_of(row).or(row.is_empty.then_some(0)));
+        let total = Total::of(counts, i64::saturating_add);
+        format::at_least(format::count(total.value), total.is_partial)
+    }
+
+    fn total(&self, name: &str) -> String {
+        self.sum(|row| self.count_of(row, name))
+    }
+
+    fn has_dead_letters(&self) -> bool {
+        let mut all = self.deliveries.iter();
+        all.any(|it| it.dead_lettered > 0 || it.dead_letters_pending > 0)
     }
 
     /// Returns the unfinished records. Where no broker reports them, the lag is an upper bound.
-    fn backlog(&self) -> Option<i64> {
-        let rows = self.group.partitions.iter();
-        let counts = rows.filter_map(|row| {
+    fn backlog(&self) -> String {
+        self.sum(|row| {
             let key = TopicPartition::new(&*row.topic, row.partition);
             let stored = self.backlogs.get(&key).copied();
             self.count_of(row, "backlog").or(stored).or(row.lag)
-        });
-        counts.reduce(i64::saturating_add)
+        })
     }
 
     fn owner(&self, partition: &GroupPartition) -> Option<&Member> {

@@ -209,10 +209,8 @@ async fn alter(cx: &Context, action: &str, entity: &QuotaEntity, changes: &[Chan
         (key, Some(value)) => format!("{key}={value}"),
         (key, None) => format!("remove {key}"),
     });
-    let (target, detail) = (
-        names::shown_entity(entity),
-        detail.collect::<Vec<_>>().join(", "),
-    );
+    let target = names::shown_entity(entity);
+    let detail = detail.collect::<Vec<_>>().join(", ");
     let (altered, owned) = (entity.clone(), changes.to_vec());
     let alter = async move |admin: Admin| {
         let changes: Vec<_> = owned.iter().map(|it| (it.0.as_str(), it.1)).collect();
@@ -228,7 +226,8 @@ pub(super) async fn set(cx: Context, Input(form): Input<QuotaForm>) -> Result<Re
         Some(_) => form.listed_entity()?,
         None => form.entity(names::user_name, names::name)?,
     };
-    let (changes, shown) = (form.changes()?, names::shown_entity(&entity));
+    let changes = form.changes()?;
+    let shown = names::shown_entity(&entity);
     let _exclusive = CHANGES.lock().await;
     // A script only sets values, so the monitor's principal need not be allowed to read them.
     if form.version.is_some() || form.is_new {

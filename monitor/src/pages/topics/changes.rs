@@ -143,7 +143,8 @@ pub(super) async fn grow(cx: Context, Input(input): Input<Growth>) -> Result<Res
     let count = check_count(input.partitions)?;
     // It cannot be undone, and it changes the partition of most keys.
     let topic = confirmed_topic(&cx, &input.confirmation).await?;
-    let (name, detail) = (&topic.name, format!("{} → {count}", topic.partition_count));
+    let name = &topic.name;
+    let detail = format!("{} → {count}", topic.partition_count);
     let grown = name.clone();
     let grow =
         async move |admin: Admin| check(admin.create_partitions(&[(&grown, count)], false).await?);

@@ -206,7 +206,8 @@ async fn produce(
         headers: &headers.collect::<Vec<_>>(),
         timestamp: None,
     };
-    let (mut deliveries, mut results) = (Vec::new(), Vec::new());
+    let mut deliveries = Vec::new();
+    let mut results = Vec::new();
     while deliveries.len() < outgoing.copies && results.is_empty() {
         match topic.send(&record).await {
             Ok(delivery) => deliveries.push(delivery),

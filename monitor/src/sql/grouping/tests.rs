@@ -56,7 +56,8 @@ fn check(db: &Connection, query: &str) -> bool {
 
 #[test]
 fn random_groupings_return_the_same_rows() {
-    let (db, mut random) = (database(), fastrand::Rng::with_seed(1));
+    let db = database();
+    let mut random = fastrand::Rng::with_seed(1);
     let keys = [
         "a",
         "key",
@@ -76,7 +77,8 @@ fn random_groupings_return_the_same_rows() {
         "HAVING k0 = 1",
     ];
     for _ in 0..300 {
-        let (mut results, mut terms) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut terms = Vec::new();
         for index in 0..2 {
             let key = random.choice(keys).unwrap();
             results.push(format!(
