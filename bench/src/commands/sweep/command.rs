@@ -308,6 +308,11 @@ impl Sweep<'_> {
                 result.full_speed.insert(rate).records_per_s as u64
             }
         };
+        // The first step decides the outcome, and a cold JVM would fail it.
+        if args.rate.is_some() && self.properties.get("bootstrap.servers").is_some() {
+            note("  warming up the brokers");
+            self.measure(workload, Some(first_rate), None)?;
+        }
         let mut search = Search::new(first_rate, args.limits(workload.record_size)?);
         loop {
             let rate = match search.next_rate() {
