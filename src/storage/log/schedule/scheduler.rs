@@ -586,7 +586,11 @@ impl<L: Clone> Scheduler<L> {
             return;
         }
         let factor = self.window_time().div_duration_f64(elapsed);
-        let measured = (self.written_size as f64 * factor) as u64;
+        // A short round can owe its rate to burst credits, or to writes that began before it.
+        let known_size =
+            self.settings.sizes.size_in(self.window_time()) / self.settings.shard_count;
+        let proven_size = self.written_size.max(known_size);
+        let measured = ((self.written_size as f64 * factor) as u64).min(proven_size);
         // A round that was in time, or waited for slow writes, does not show the bandwidth.
         let may_shrink = factor < 1.0 && self.round.latency() < SLOW_WRITE_TIME;
         if may_shrink || measured > self.window {

@@ -152,7 +152,7 @@ impl DiskSizes {
         self.flush_time >= SLOW_FLUSH_MIN
     }
 
-    pub(super) fn seeks(&self) -> bool {
+    pub(in crate::log) fn seeks(&self) -> bool {
         self.break_even_size() >= SEEKING_SIZE_MIN
     }
 

@@ -57,7 +57,10 @@ pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     let target = wanted.min(submitted).max(STEP_MIN);
     let from = align_up(file.size()).max(submitted);
     let to = align_down((from + target).min(log.config.borrow().segment_size_max));
-    if from - submitted >= target / 4 || to <= from {
+    // A run begins all its writes at once, and workers would reorder those that extend the file.
+    let has_runs = !log.flushes_before_ack() && directory.scheduling().scheduler().sizes().seeks();
+    let left_size_min = if has_runs { target } else { target / 4 };
+    if from - submitted >= left_size_min || to <= from {
         return;
     }
     directory.ahead_budget().keep(segment, from - submitted);

@@ -23,9 +23,9 @@ const RING_DIVISOR: u64 = 4;
 /// more absorbs longer bursts, but lengthens that wait.
 const EXCESS_SIZE_MAX: u64 = 4 << 20;
 
-/// On a disk that seeks, the backlogs of kill-safe logs are this many times larger. A seek then
-/// takes a ninth of a run's time (row `bulk-4`). A choice: more needs larger rings.
-const RUN_FACTOR: u64 = 4;
+/// On a disk that seeks, the backlogs of kill-safe logs are this many times larger. The seeks to a
+/// run and to its next extent then take an eighth of its time (row `bulk-4`).
+const RUN_FACTOR: u64 = 8;
 
 /// A run ends after this many bytes. A choice: more saves few seeks, and delays the other logs.
 const RUN_SIZE_MAX: u64 = 16 << 20;
