@@ -171,7 +171,9 @@ async fn check_sample(file: &Path) {
     let time = alert["started_ms"].as_i64().unwrap();
     let range = format!("from={}&to={time}", time - 180_000);
     let page = admin.json(&format!("/clusters/test/metrics?{range}")).await;
-    assert!(values(&page, "Brokers").contains(&1.0), "{page}");
+    // Once a sample has aged, its chart has means, which can include the broker's outage.
+    let was_up = |count: &f64| *count > 0.0 && *count <= 1.0;
+    assert!(values(&page, "Brokers").iter().any(was_up), "{page}");
 }
 
 #[tokio::test]
