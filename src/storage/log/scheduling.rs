@@ -85,6 +85,13 @@ impl Scheduling {
         outcome
     }
 
+    /// Wakes the scheduler if it has paced batches, which may wait for that space.
+    pub(super) fn ring_space_added(&self) {
+        if self.scheduler().totals().paced > 0 {
+            self.changed.notify_all();
+        }
+    }
+
     pub fn window_size(&self) -> usize {
         self.scheduler().window() as usize
     }

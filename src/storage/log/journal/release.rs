@@ -266,7 +266,7 @@ impl Journal {
 
     fn free(&self, ring: Ring, starts: [u64; 2]) {
         self.spaces[ring as usize].release_to(starts[ring as usize]);
-        self.scheduling.changed.notify_all();
+        self.scheduling.ring_space_added();
     }
 
     /// Returns the starts of the written header, if it must be synced now.

@@ -231,7 +231,7 @@ impl Journal {
                 }
                 journal.spaces[ring as usize].is_preparing.set(false);
                 journal.commits.progressed.notify_all();
-                journal.scheduling.changed.notify_all();
+                journal.scheduling.ring_space_added();
             };
             self.directory.reactor().spawn(preparing).detach();
         }

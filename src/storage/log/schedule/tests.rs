@@ -416,14 +416,13 @@ fn a_slow_disk_keeps_its_window_and_journals_what_its_bandwidth_allows() {
 
 #[test]
 fn a_short_round_grows_the_window_only_to_its_own_size() {
-    let mut world = cloud_volume();
+    let mut settings = cloud_volume_settings();
+    // Slow flushes leave every large write to a round.
+    settings.sizes.flush_time = SLOW_FLUSH_MIN;
+    let mut world = World::new(settings, 0);
     let first_window = world.schedulers[0].window();
     let sizes = [400 << 10, 2 << 20];
     for (size, window) in sizes.into_iter().zip([first_window, sizes[1]]) {
-        // A slow write leaves the next batch to a round.
-        world.latency = Duration::from_millis(100);
-        world.step(Step::Append(0, 400 << 10));
-        world.drain();
         world.step(Step::Wait(2_000_000));
         world.step(Step::Append(0, size));
         world.step(Step::Wait(1000));

@@ -81,7 +81,7 @@ pub(in crate::log) struct Totals {
     pub(super) waiting: u64,
     pub(super) waiting_logs: u64,
     /// Not placed yet, of kill-safe logs.
-    pub(super) paced: u64,
+    pub(in crate::log) paced: u64,
     /// Of power-safe logs.
     pub(super) unacknowledged: u64,
     /// Acknowledged from the journal, and not yet on their way to the segments.
