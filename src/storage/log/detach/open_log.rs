@@ -33,7 +33,6 @@ copied_cells! {
         lowest_truncation: Option<Offset>,
         producer_reset: Option<ProducerReset>,
         catch_up_bytes: u64,
-        bulk_copy_bytes: u64,
     } and {
         rewinding: Semaphore::new(1),
     }

@@ -25,10 +25,6 @@ use crate::log::{AppendPlan, BatchToAppend, Log, LogError, checkpoint, replay_wi
 /// The most offsets that one call may advance. Each 2^31 of a gap cost a segment.
 const SPAN_MAX: i64 = 1 << 41;
 
-/// A copy of this size bypasses the journal. A choice: less saves second writes, but pads more
-/// writes.
-const BULK_COPY_SIZE_MIN: usize = 64 << 10;
-
 /// Why replicated batches were not appended. None of them was.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReplicateError {
@@ -62,14 +58,10 @@ struct Checked {
 }
 
 impl Log {
-    /// Marks the next `size` bytes as the copy of a replica, which the profile shows. No producer
-    /// waits for them, so a large copy is written only once.
+    /// Makes the profile show the writes of the next `size` bytes as the copy of a replica.
     pub fn will_catch_up(&self, size: usize) {
         let end = self.inner.ends().appended.bytes + size as u64;
         self.inner.replication.catch_up_bytes.set(end);
-        if size >= BULK_COPY_SIZE_MIN {
-            self.inner.replication.bulk_copy_bytes.set(end);
-        }
     }
 
     /// Appends the whole batches in `records` byte for byte, and returns their size. It waits only

@@ -22,8 +22,6 @@ pub(in crate::log) struct ReplicationState {
     pub(in crate::log) producer_reset: Cell<Option<ProducerReset>>,
     /// The appended bytes up to the last batch that the ISR had before this log.
     pub(in crate::log) catch_up_bytes: Cell<u64>,
-    /// Those of them that bypass the journal.
-    pub(in crate::log) bulk_copy_bytes: Cell<u64>,
 }
 
 impl Default for ReplicationState {
@@ -38,7 +36,6 @@ impl Default for ReplicationState {
             lowest_truncation: Cell::new(None),
             producer_reset: Cell::new(None),
             catch_up_bytes: Cell::new(0),
-            bulk_copy_bytes: Cell::new(0),
         }
     }
 }

@@ -25,6 +25,10 @@ use crate::log::{BrokenRule, LogError};
 /// could pass them, so nothing could be deleted either.
 pub(in crate::log) const UNSEALED_SEGMENTS_MAX: usize = 4;
 
+/// A replica that catches up writes batches of this size only to their segment. A choice: less
+/// saves second writes, but pads more writes.
+const COPIED_SIZE_MIN: u64 = 64 << 10;
+
 type Offer = fn(&Rc<LogInner>, &Core, Range<u64>) -> Result<(), LogError>;
 
 /// The next bytes of a segment.
@@ -51,7 +55,9 @@ pub(in crate::log) fn appended(log: &LogInner, size: u64, offsets: Range<Offset>
         .schedule(|it| it.append(log.slot, size, offsets.end, log.reactor.recent()));
     // Replay could not tell a gap from a lost batch.
     let follows_gap = offsets.start != before.end;
-    let is_bulk_copy = before.bytes < log.replication.bulk_copy_bytes.get();
+    // Nothing waits for a replica that catches up, so its large batches are written only once.
+    let is_bulk_copy =
+        size >= COPIED_SIZE_MIN && before.bytes < log.replication.catch_up_bytes.get();
     if follows_gap || is_bulk_copy || log.config.borrow().waits_for_each_batch {
         log.schedule(|it| it.bypass_journal(before.bytes + size));
     }
