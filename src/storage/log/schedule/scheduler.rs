@@ -39,7 +39,7 @@ const QUIET_TIME: Duration = Duration::from_millis(2);
 const QUIET_BURST_TIME: Duration = Duration::from_millis(200);
 
 /// A busy log stays busy for this long without batches, so that it does not pass for quiet while
-/// its producers wait for a round.
+/// its producers wait for a round. Where rounds seek, that would cost a twentieth of the rate.
 const BUSY_TIME: Duration = ROUND_TIME_MAX;
 
 /// A log's index in its scheduler.
@@ -363,10 +363,16 @@ impl<L: Clone> Scheduler<L> {
         self.apply(slot, |it| it.append(size, end));
         self.counts.appended_size += size;
         let quiet_rate = (self.settings.sizes.size_in(QUIET_TIME)).clamp(1, OPERATION_SIZE_MAX);
+        let has_long_rounds = self.state(slot).is_power_safe() && self.settings.sizes.seeks();
+        let busy_time = if has_long_rounds {
+            QUIET_BURST_TIME
+        } else {
+            BUSY_TIME
+        };
         let entry = self.entry_mut(slot);
         let lead = entry.paced_until.since(now);
         let time = Duration::from_nanos(size * 1_000_000_000 / quiet_rate);
-        entry.paced_until = now + (lead + time).min(QUIET_BURST_TIME + BUSY_TIME);
+        entry.paced_until = now + (lead + time).min(QUIET_BURST_TIME + busy_time);
         let to = entry.state.ends().appended.bytes;
         self.arrived.push(Arrival {
             slot,
