@@ -102,7 +102,12 @@ pub(in crate::log) struct Settings {
 impl Settings {
     /// Returns a shard's write window until a round has sized it.
     fn first_window(&self) -> u64 {
-        self.sizes.size_in(window_time(self.sizes.latency)) / self.shard_count
+        self.shard_size_in(window_time(self.sizes.latency))
+    }
+
+    /// Returns a shard's part of what the disk writes in `time`.
+    fn shard_size_in(&self, time: Duration) -> u64 {
+        self.sizes.size_in(time) / self.shard_count
     }
 }
 
@@ -593,8 +598,7 @@ impl<L: Clone> Scheduler<L> {
         }
         let factor = self.window_time().div_duration_f64(elapsed);
         // A short round can owe its rate to burst credits, or to writes that began before it.
-        let known_size =
-            self.settings.sizes.size_in(self.window_time()) / self.settings.shard_count;
+        let known_size = self.settings.shard_size_in(self.window_time());
         let proven_size = self.written_size.max(known_size);
         let measured = ((self.written_size as f64 * factor) as u64).min(proven_size);
         // A round that was in time, or waited for slow writes, does not show the bandwidth.
