@@ -27,8 +27,10 @@ from scripts.results import disks, drives, headlines, slow_node  # noqa: E402
 
 script = SimpleNamespace(**runpy.run_path(str(BENCH / "publish-results")))
 HEADLINES = [
-    ("replay", "mb_per_s"),
-    ("replay", "cpu_ms_per_mb"),
+    ("replay/kill-safe", "mb_per_s"),
+    ("replay/kill-safe", "cpu_ms_per_mb"),
+    ("replay/power-safe", "mb_per_s"),
+    ("replay/power-safe", "cpu_ms_per_mb"),
     ("librdkafka-backlog", "first_read_cpu_ms_per_mb"),
 ]
 SVG = "{http://www.w3.org/2000/svg}"
@@ -93,16 +95,17 @@ def outcome(case, share, p99_ms=1, keeps_up=True):
 
 def runs(**by_broker):
     """Returns the same rounds for every load. A round is its share, its latency and keeps_up."""
-    kafka_fields = {"shards": None, "journal": None}
+    fields = {
+        "kill_safe": {"broker": "ringlog", "mode": "kill-safe"},
+        "kafka": {"broker": "kafka", "shards": None, "journal": None},
+        "ringlog": {"broker": "ringlog"},
+        "kafka_flush": {"broker": "kafka-flush", "shards": None, "journal": None},
+    }
     return [
-        outcome(
-            load._asdict() | {"broker": broker, "round": number}
-            | ({} if broker == "ringlog" else kafka_fields),
-            *values,
-        )
+        outcome(load._asdict() | {"round": number, "mode": None} | own, *values)
         for load in [*disks.DRIVE_LOADS, *disks.VOLUME_LOADS.values(), *disks.FIXED_LOADS.values()]
-        for broker in disks.BROKERS
-        for number, values in enumerate(by_broker[broker.replace("-", "_")], 1)
+        for broker, own in fields.items()
+        for number, values in enumerate(by_broker.get(broker, [(0.96, 1)]), 1)
     ]
 
 
@@ -123,11 +126,13 @@ def slow_outcomes():
             for number, name in enumerate(["librdkafka", "java", "transactional", "group"], 1)
         }
 
+    by_broker = {
+        "ringlog": clients(1.5, 12), "ringlog-kill-safe": clients(0.5, 8),
+        "kafka": clients(0.1, 10), "kafka-flush": clients(20, 2000),
+    }
     return [
         {"row": slow_node.ROW, "broker": broker, "clients": own, "losses": [], "error": None}
-        for broker, own in zip(
-            disks.BROKERS, [clients(1.5, 12), clients(0.1, 10), clients(20, 2000)], strict=True
-        )
+        for broker, own in by_broker.items()
     ]
 
 
@@ -143,7 +148,8 @@ def lead(summary, emulated=None):
 def imitate(program, words):
     """Stands in for bench/disks or bench/slow-node. Fails on the drive in FAILING_DISK."""
     if program == "slow-node":
-        Path(words[words.index("--json") + 1]).write_text(json.dumps(slow_outcomes()))
+        asked = [it for it in slow_outcomes() if it["broker"] in words]
+        Path(words[words.index("--json") + 1]).write_text(json.dumps(asked))
         return 0
     args = disks_options.parse_arguments(words)
     args.json.write_text(json.dumps([outcome(asdict(it), 0.5) for it in disks_options.cases(args)]))
@@ -183,32 +189,38 @@ class Headlines(unittest.TestCase):
         del summary[0]["values"]["Kafka"], summary[0]["ratios"]["Ringlog"]
         result = measured(summary)
         self.assertNotIn("mb_per_s", result["workloads"][0]["figures"])
-        self.assertIn("replay: mb_per_s has no ratio", result["exclusions"][-1])
+        self.assertIn("replay/kill-safe: mb_per_s has no ratio", result["exclusions"][-1])
 
     def test_a_headline_without_a_valid_round_is_an_error(self):
         self.assertRaisesRegex(ValueError, "librdkafka-backlog", lead, rows(2)[:-1])
 
-    def test_the_table_has_the_equal_guarantee_first_and_states_losses_and_wins(self):
-        text = lead(rows(2))
-        self.assertIn("| Figure | Ringlog | Kafka, flush | Kafka, no flush |", text)
-        self.assertIn("| Cloud volume: keyed, eight producers (MB/s) | 100 | 20.0 | 125 |", text)
-        self.assertIn("first read (ms/MB) | 200 | – | 100 |", text)
-        self.assertRegex(text, r"a quarter .* \| 8.00 \| – \| 2.00 \|")
+    def test_the_table_pairs_equal_guarantees_and_states_losses_and_wins(self):
+        summary = rows(2)
+        summary[2]["values"]["Kafka"]["median"] = 7
+        text = lead(summary)
+        titles = "| Ringlog, kill-safe | Kafka, no flush | Ringlog, power-safe | Kafka, flush |"
+        self.assertIn(titles, text)
+        self.assertIn("prepared requests (MB/s) | 200 | 100 | 200 | 7.00 |", text)
+        self.assertIn("keyed, eight producers (MB/s) | 120 | 125 | 100 | 20.0 |", text)
+        self.assertIn("first read (ms/MB) | 200 | 100 | – | – |", text)
+        self.assertIn("bandwidth (ms) | 1.00 | 2.00 | 8.00 | – |", text)
 
-    def test_the_table_has_the_worst_load_against_each_kafka(self):
+    def test_the_table_has_the_worst_load_of_each_pair_and_of_the_defaults(self):
         mixed = runs(ringlog=[(1,)], kafka=[(0.5,)], kafka_flush=[(0.1,)])
-        for disk, broker in [("sata", "kafka"), ("raid", "kafka-flush")]:
-            disks.rounds(mixed, disks.Load(disk, "bulk-4"), broker)[0]["mb_per_s"] *= 20
-        titles = re.findall(r"(?m)^\| (.*) \(MB/s\)", lead(rows(2), mixed))
-        expected = [f"{it}: bulk, four producers" for it in ["Hard-disk RAID", "SATA SSD"]]
-        self.assertEqual(titles[1:], expected)
+        for disk, broker, factor in [
+            ("desktop-nvme", "ringlog-kill-safe", 0.01), ("raid", "kafka-flush", 20),
+            ("sata", "kafka", 20),
+        ]:
+            disks.rounds(mixed, disks.Load(disk, "bulk-4"), broker)[0]["mb_per_s"] *= factor
+        titles = re.findall(r"(?m)^\| (.*): bulk, four producers", lead(rows(2), mixed))
+        self.assertEqual(titles, ["Desktop NVMe", "Hard-disk RAID", "SATA SSD"])
 
     def test_the_table_has_no_latency_of_a_broker_that_fell_behind(self):
         behind = runs(ringlog=[(0.1, 1, False)], kafka=[(0.5, 2)], kafka_flush=[(0.1,)])
-        self.assertIn("| Reaches only 12.5 MB/s | – | 2.00 |", lead(rows(2), behind))
+        self.assertIn("| 2.00 | Reaches only 12.5 MB/s | – |", lead(rows(2), behind))
 
     def test_the_table_has_the_worst_client_of_each_broker_beside_a_slow_node(self):
-        self.assertIn("slow (s) | 1.50 | 20.0 | 0.10 |", lead(rows(2)))
+        self.assertIn("slow (s) | 0.50 | 0.10 | 1.50 | 20.0 |", lead(rows(2)))
 
 
 class Pages(unittest.TestCase):
@@ -218,7 +230,7 @@ class Pages(unittest.TestCase):
         before, generated, after = re.split(r"<!-- headlines: \w+ -->", new)
         self.assertEqual([before, after], re.split(r"<!-- headlines: \w+ -->", old)[::2])
         self.assertRegex(generated, r"\A\n\n(\|.*\n)+\n!\[.*\]\(bench/drives.svg\)\n\n\Z")
-        self.assertRegex(generated, "Bar chart.*Ringlog 80 to 80%")
+        self.assertRegex(generated, "Bar chart.*Ringlog, power-safe 80 to 80%")
         self.assertEqual(script.front_page(new, measurements(rows(2))), new)
 
     def test_a_generated_section_replaces_a_separate_measurement(self):
@@ -240,7 +252,7 @@ class Pages(unittest.TestCase):
         own = outcomes[0]["clients"]
         own["group"]["after"] = None
         clients = slow_node.clients_of(outcomes)
-        row = "| Ringlog | 10.0 | 1.50 | 9.00 (1 of 4 clients stalled) |"
+        row = "| Ringlog, power-safe | 10.0 | 1.50 | 9.00 (1 of 4 clients stalled) |"
         self.assertIn(row, slow_node.table(clients))
         self.assertIn("1.50 (1 of 4 clients stalled)", headlines.slow_node_row(clients))
         for figures in own.values():
@@ -253,7 +265,7 @@ class Chart(unittest.TestCase):
         self.root = ElementTree.fromstring(results_chart.svg(drives.chart(usual_runs())))
 
     def test_every_drive_has_a_bar_as_long_as_its_share_for_each_load_and_broker(self):
-        for series, share in enumerate([0.8, 1, 0.16]):
+        for series, share in enumerate([0.96, 1, 0.8, 0.16]):
             _legend, *bars = self.root.findall(f"{SVG}rect[@class='bar-{series}']")
             widths = [round(float(it.get("width")) / results_chart.SCALE_WIDTH, 2) for it in bars]
             self.assertEqual(widths, [share] * 2 * len(disks_rows.DRIVES))
@@ -321,18 +333,24 @@ class Regeneration(unittest.TestCase):
 class EmulatedDisks(unittest.TestCase):
     def test_a_ratio_divides_runs_of_the_same_round(self):
         ours, theirs = ([(it / 125,) for it in rates] for rates in [(10, 20, 90), (40, 10, 30)])
-        found = runs(ringlog=ours, kafka=theirs, kafka_flush=ours)
+        found = runs(kill_safe=ours, kafka=theirs, ringlog=theirs, kafka_flush=theirs)
         text = disks.rate_table(found, disks.VOLUME_LOADS)
-        self.assertIn("| Keyed | 20.0 | 30.0 | 2.00 (0.25–3.00) | 20.0 | 1.00 (1.00–1.00) |", text)
+        self.assertIn("| Keyed | 20.0 | 30.0 | 2.00 (0.25–3.00) | 30.0 | 30.0 | 1.00 (1.00–", text)
 
     def test_a_loss_is_bold_and_one_run_has_no_range(self):
         text = disks.drive_table(usual_runs())
-        self.assertIn("| 100 | 125 | **0.80** | 20.0 | 5.00 |", text)
+        self.assertIn("| 120 | 125 | **0.96** | 100 | 20.0 | 5.00 | **0.80** |", text)
 
     def test_a_broker_that_does_not_keep_up_has_no_latency(self):
-        self.assertIn("| p99 | 8.00 | **2.00** |", disks.latency_table(usual_runs()))
+        self.assertIn("| p99 | 1.00 | 2.00 | **8.00** |", disks.latency_table(usual_runs()))
         behind = runs(ringlog=[(0.5, 8)], kafka=[(0.16, 2, False)], kafka_flush=[])
-        self.assertIn("| p99 | 8.00 | Reaches only 20.0 MB/s |", disks.latency_table(behind))
+        self.assertIn("| p99 | 1.00 | Reaches only 20.0 MB/s | 8.00 |", disks.latency_table(behind))
+
+    def test_a_row_runs_only_in_the_modes_that_have_a_drive_target(self):
+        words = "--drive-targets --mode kill-safe,power-safe --disks raid --shards 2"
+        cases = disks_options.cases(disks_options.parse_arguments(words.split()))
+        expected = [("keyed-8", "kill-safe"), ("keyed-8", None), ("bulk-4", "kill-safe")]
+        self.assertEqual([(it.row, it.mode) for it in cases], expected)
 
     def test_a_failed_or_missing_run_is_an_error(self):
         failed = usual_runs()

@@ -26,12 +26,17 @@ FROM_HISTORY = object()
 
 def row_names(args: argparse.Namespace, file_system: str, disk: str) -> Collection[str]:
     if args.drive_targets:
-        names = args.rows or ROWS
-        return [
-            it for it in names
-            if (file_system, disk, it) in drive_targets(args.mode or ROWS[it].mode)
-        ]
+        return [it for it in args.rows or ROWS if modes(args, file_system, disk, it)]
     return args.rows or [name for name, row in ROWS.items() if disk in row.targets] or LOADS
+
+
+def modes(args: argparse.Namespace, file_system: str, disk: str, row: str) -> list[str | None]:
+    """Returns each `Case.mode` in which Ringlog runs the row."""
+    return [
+        None if it == ROWS[row].mode else it
+        for it in args.mode or [ROWS[row].mode]
+        if not args.drive_targets or (file_system, disk, row) in drive_targets(it)
+    ]
 
 
 def cases(args: argparse.Namespace) -> Iterator[Case]:
@@ -42,8 +47,8 @@ def cases(args: argparse.Namespace) -> Iterator[Case]:
     rounds = range(1, args.rounds + 1)
     for file_system, number, disk in itertools.product(args.file_systems, rounds, args.disks):
         for name in row_names(args, file_system, disk):
-            mode = None if args.mode == ROWS[name].mode else args.mode
-            for shards, journal, build in itertools.product(args.shards, journals, builds):
+            setups = modes(args, file_system, disk, name), args.shards, journals, builds
+            for mode, shards, journal, build in itertools.product(*setups):
                 yield Case(file_system, disk, name, build, shards, journal, number, mode)
             if ROWS[name].runs_on_kafka:
                 yield from (Case(file_system, disk, name, it, round=number) for it in kafkas)
@@ -79,7 +84,7 @@ def new_parser(description: str | None) -> argparse.ArgumentParser:
         text = f"{', '.join(choices)}; default: {default}"
         add(option, type=names_from(choices), default=default, help=text)
     add("--shards", type=counts, default="2,8", help="of each node; default: 2,8")
-    add("--mode", choices=MODES, help="Ringlog's durability mode; default: the row's")
+    add("--mode", type=names_from(MODES), help=f"{', '.join(MODES)}; default: the row's")
     add("-o", action="append", default=[], metavar="KEY=VALUE", help="a setting of Ringlog")
     add(
         "--drive-targets", action="store_true",

@@ -1,7 +1,8 @@
 """Draws the README's chart as SVG: a panel for each load, and a group of bars for each drive.
 
 The chart paints its own background, because GitHub's theme can differ from the colour scheme that
-the browser applies to an image. The bars of a group differ in their fill as well as in colour.
+the browser applies to an image. A group has pairs of bars. Those of a pair differ in their fill,
+and the pairs in their colour and their place.
 """
 
 from collections.abc import Iterator, Sequence
@@ -9,11 +10,11 @@ from dataclasses import dataclass
 from html import escape
 
 WIDTH, MARGIN = 840, 16
-LABEL_WIDTH, LEGEND_STEP = 190, 180
+LABEL_WIDTH, LEGEND_STEP = 190, 160
 # A full bar, and the space for its figure.
 SCALE_WIDTH, FIGURE_WIDTH = 256, 53
 TITLE_Y, LEGEND_Y, PANEL_TITLE_Y, GROUPS_Y = 26, 50, 76, 86
-BAR_HEIGHT, BAR_STEP, GROUP_GAP = 10, 13, 8
+BAR_HEIGHT, BAR_STEP, PAIR_GAP, GROUP_GAP = 10, 12, 3, 10
 BAR_WIDTH_MIN = 1
 LINE_HEIGHT = 15
 TICK_PERCENTS = (0, 25, 50, 75, 100)
@@ -27,9 +28,10 @@ text { font: 12px -apple-system, "Segoe UI", Helvetica, Arial, sans-serif; fill:
 .page { fill: #ffffff }
 .figure { stroke: #ffffff; stroke-width: 4px; stroke-linejoin: round; paint-order: stroke }
 .grid { stroke: #d1d9e0 }
-.bar-0 { fill: #0969da; stroke: #0969da }
+.bar-0 { fill: #bc4c00; stroke: #bc4c00 }
 .bar-1 { fill: url(#stripes); stroke: #bc4c00 }
-.bar-2 { fill: none; stroke: #1f2328 }
+.bar-2 { fill: #0969da; stroke: #0969da }
+.bar-3 { fill: none; stroke: #0969da }
 .stripe { fill: #bc4c00 }
 @media (prefers-color-scheme: dark) {
   text { fill: #f0f6fc }
@@ -37,9 +39,10 @@ text { font: 12px -apple-system, "Segoe UI", Helvetica, Arial, sans-serif; fill:
   .page { fill: #0d1117 }
   .figure { stroke: #0d1117 }
   .grid { stroke: #3d444d }
-  .bar-0 { fill: #4493f8; stroke: #4493f8 }
+  .bar-0 { fill: #f0883e; stroke: #f0883e }
   .bar-1 { stroke: #f0883e }
-  .bar-2 { stroke: #f0f6fc }
+  .bar-2 { fill: #4493f8; stroke: #4493f8 }
+  .bar-3 { stroke: #4493f8 }
   .stripe { fill: #f0883e }
 }
 </style>
@@ -64,7 +67,7 @@ class Group:
 
 @dataclass(frozen=True)
 class Chart:
-    """Has room for two panels and three series."""
+    """Has room for two panels and two pairs of series."""
 
     title: str
     description: str
@@ -75,11 +78,15 @@ class Chart:
 
     @property
     def group_height(self) -> int:
-        return len(self.series) * BAR_STEP + GROUP_GAP
+        return bar_offset(len(self.series)) + GROUP_GAP
 
     @property
     def axis_y(self) -> int:
         return GROUPS_Y + len(self.groups) * self.group_height
+
+
+def bar_offset(series: int) -> int:
+    return series * BAR_STEP + series // 2 * PAIR_GAP
 
 
 def text(x: float, y: float, words: str, style: str = "", anchor: str = "start") -> str:
@@ -116,7 +123,7 @@ def panel(chart: Chart, panel_index: int) -> Iterator[str]:
         yield text(x, chart.axis_y + 13, f"{percent}%", "small muted", "middle")
     for index, group in enumerate(chart.groups):
         for series, bar in enumerate(group.bars[panel_index]):
-            y = GROUPS_Y + index * chart.group_height + series * BAR_STEP
+            y = GROUPS_Y + index * chart.group_height + bar_offset(series)
             width = max(bar.share * SCALE_WIDTH, BAR_WIDTH_MIN)
             yield box(left, y, width, series)
             yield text(left + width + 6, y + BAR_HEIGHT - 0.5, bar.figure, "small figure")

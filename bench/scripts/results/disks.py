@@ -6,7 +6,18 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from scripts.results.tables import BROKERS, Json, markdown, number, paragraph, ratio, spread
+from scripts.results.tables import (
+    BROKERS,
+    DEFAULTS,
+    EQUAL_PAIRS,
+    Json,
+    Pair,
+    markdown,
+    number,
+    paragraph,
+    ratio,
+    spread,
+)
 
 Runs = list[Json]
 
@@ -47,7 +58,7 @@ VOLUME_LOADS = {
 }
 FIXED_LOADS = {"A quarter": Load("gp3", "quarter"), "Half": Load("gp3", "half")}
 # Kafka with a flush cannot reach the fixed loads.
-LATENCY_BROKERS = ("ringlog", "kafka")
+LATENCY_BROKERS = ("ringlog-kill-safe", "kafka", "ringlog")
 VARIANT_ROWS = ("16k", "keyed", "keyed-wide")
 SEE_ABOVE = "See above"
 
@@ -55,7 +66,8 @@ DRIVE_METHOD = (
     "Figures are MB/s of acknowledged records on XFS, with two shards. Kafka with a flush has "
     "`flush.messages=1`, and 16 MiB producer buffers in `keyed-8`. Drives marked † ran in slow "
     "time, which hides CPU time; Kafka with a flush needs that only on the server NVMe. A ratio "
-    "without a range is of one run."
+    "without a range is of one run. The last column divides power-safe Ringlog by Kafka without a "
+    "flush, which are the two defaults."
 )
 VOLUME_METHOD = (
     "Further loads on the cloud volume have one producer, or four with 1,000 partitions or three "
@@ -63,7 +75,8 @@ VOLUME_METHOD = (
 )
 LATENCY_METHOD = (
     "Eight keyed producers offer a share of that volume's bandwidth. Figures are the milliseconds "
-    "until a batch is acknowledged. Without a flush, Kafka does not wait for the disk at all."
+    "until a batch is acknowledged, in bold where Ringlog's is the higher. Kafka with a flush "
+    "cannot reach these rates."
 )
 
 
@@ -76,9 +89,14 @@ def load_of(case: Json) -> Load:
     return Load(**own)
 
 
+def broker_of(case: Json) -> str:
+    """Returns a key of `BROKERS`."""
+    return "-".join(filter(None, [case["broker"], case["mode"]]))
+
+
 def outcomes(runs: Runs, wanted: Load, broker: str) -> Runs:
     """Returns the outcome of each round. Fails without one, because a gap could hide a loss."""
-    found = [it for it in runs if (load_of(it["case"]), it["case"]["broker"]) == (wanted, broker)]
+    found = [it for it in runs if (load_of(it["case"]), broker_of(it["case"])) == (wanted, broker)]
     name = " ".join(map(str, wanted))
     if not found:
         raise ValueError(f"{name} was not measured on {broker}")
@@ -103,19 +121,24 @@ def median(figures: list[Json], name: str) -> float:
     return value
 
 
-def rate_ratios(runs: Runs, wanted: Load, broker: str) -> Json:
-    pairs = zip(rounds(runs, wanted, "ringlog"), rounds(runs, wanted, broker), strict=True)
-    return spread([ours["mb_per_s"] / theirs["mb_per_s"] for ours, theirs in pairs])
+def rate_text(runs: Runs, wanted: Load, broker: str) -> str:
+    return number(median(rounds(runs, wanted, broker), "mb_per_s"))
+
+
+def rate_ratios(runs: Runs, wanted: Load, pair: Pair) -> Json:
+    both = zip(*(rounds(runs, wanted, it) for it in pair), strict=True)
+    return spread([ours["mb_per_s"] / theirs["mb_per_s"] for ours, theirs in both])
 
 
 def rate_table(runs: Runs, loads: Mapping[str, Load]) -> str:
-    lines = [["Load", "Ringlog", "Kafka, no flush", "Ratio", "Kafka, flush", "Ratio"]]
+    titles = [it for pair in EQUAL_PAIRS for it in (*(BROKERS[name] for name in pair), "Ratio")]
+    lines = [["Load", *titles, "Ratio of the defaults"]]
     for title, wanted in loads.items():
         cells = [title]
-        for broker in BROKERS:
-            cells.append(number(median(rounds(runs, wanted, broker), "mb_per_s")))
-            if broker != "ringlog":
-                cells.append(ratio(rate_ratios(runs, wanted, broker), is_higher_better=True))
+        for pair in (*EQUAL_PAIRS, DEFAULTS):
+            if pair in EQUAL_PAIRS:
+                cells += [rate_text(runs, wanted, it) for it in pair]
+            cells.append(ratio(rate_ratios(runs, wanted, pair), is_higher_better=True))
         lines.append(cells)
     return markdown(lines)
 
@@ -139,15 +162,15 @@ def figure_text(figures: list[Json], name: str) -> str:
 def latency_table(runs: Runs) -> str:
     lines = [["Load", "Percentile", *(BROKERS[it] for it in LATENCY_BROKERS)]]
     for title, wanted in FIXED_LOADS.items():
-        ours = rounds(runs, wanted, "ringlog")
+        kafka = rounds(runs, wanted, "kafka")
         for name in ["p50", "p99"]:
             cells = [title if name == "p50" else "", name]
             for broker in LATENCY_BROKERS:
                 figures = rounds(runs, wanted, broker)
-                value = median(figures, f"{name}_ms")
                 text = figure_text(figures, f"{name}_ms")
-                is_lower = not keeps_up(ours) or value < median(ours, f"{name}_ms")
-                cells.append(f"**{text}**" if keeps_up(figures) and is_lower else text)
+                is_higher = median(figures, f"{name}_ms") > median(kafka, f"{name}_ms")
+                is_loss = keeps_up(kafka) and (is_higher or not keeps_up(figures))
+                cells.append(f"**{text}**" if is_loss else text)
             lines.append(cells)
     return markdown(lines)
 
@@ -188,8 +211,8 @@ def flaws_text(runs: Runs) -> str:
     """Lists the invalid runs whose figures the tables include."""
     lines = [
         paragraph(
-            f"- `{case['row']}` on {BROKERS[case['broker']]} ({setup_text(load_of(case))}), "
-            f"round {case['round']}: {reason}",
+            f"- `{case['row']}` on {BROKERS[broker_of(case)]} "
+            f"({setup_text(load_of(case))}), round {case['round']}: {reason}",
             indent="  ",
         )
         for case, figures in ((it["case"], it["figures"]) for it in runs)

@@ -7,7 +7,7 @@ from scripts.results.tables import BROKERS, number
 
 TITLE = "Share of an emulated drive's bandwidth that becomes acknowledged records"
 NOTES = (
-    "Longer is better. The figure beside a bar is its rate in MB/s.",
+    "Longer is better. The bars of a pair give the same guarantee. Figures are rates in MB/s.",
     "† Measured in slow time, which hides CPU time: real cores may not reach these rates.",
 )
 

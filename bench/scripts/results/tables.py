@@ -7,7 +7,17 @@ from typing import Any
 
 Json = dict[str, Any]
 
-BROKERS = {"ringlog": "Ringlog", "kafka": "Kafka, no flush", "kafka-flush": "Kafka, flush"}
+BROKERS = {
+    "ringlog-kill-safe": "Ringlog, kill-safe",
+    "kafka": "Kafka, no flush",
+    "ringlog": "Ringlog, power-safe",
+    "kafka-flush": "Kafka, flush",
+}
+# A Ringlog and the Kafka to which it is compared.
+Pair = tuple[str, str]
+KILL_SAFE, POWER_SAFE = ("ringlog-kill-safe", "kafka"), ("ringlog", "kafka-flush")
+EQUAL_PAIRS = (KILL_SAFE, POWER_SAFE)
+DEFAULTS = ("ringlog", "kafka")
 
 
 def spread(values: Sequence[float]) -> Json:
