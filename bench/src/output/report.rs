@@ -12,7 +12,7 @@ use std::fmt::{self, Display, Formatter, Write as _};
 use anyhow::Result;
 use ringlog_broker::profile::{Gauges, Limit};
 use ringlog_node_cli::escape_control;
-use ringlog_node_cli::units::{compact, duration, thousands};
+use ringlog_node_cli::units::{compact, duration, plural, thousands};
 
 use self::shape::{ShapeReport, ShapeSettings};
 use self::trial::Trial;
@@ -649,7 +649,8 @@ fn latency_line(f: &mut Formatter<'_>, name: &str, of: &LatencySummary) -> fmt::
 pub(crate) fn host_text(host: &HostFacts) -> String {
     let memory = host.memory_bytes as f64 / f64::from(1 << 30);
     let (model, cores, kernel) = (&host.cpu_model, host.core_count, &host.kernel);
-    format!("{cores} cores, {model}, {memory:.0} GiB, Linux {kernel}")
+    let ending = plural(cores == 1);
+    format!("{cores} core{ending}, {model}, {memory:.0} GiB, Linux {kernel}")
 }
 
 pub(crate) fn host_lines(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result {

@@ -8,7 +8,7 @@ use ringlog_node_cli::parse_seconds;
 use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult, disturbances};
 use super::scales;
 use super::search::{End, GROWTH, Limits, Search};
-use super::sizing::SizingReport;
+use super::sizing::{Shortage, SizingReport};
 use crate::agents;
 use crate::base::console::note;
 use crate::base::interrupt::Interrupt;
@@ -317,7 +317,7 @@ impl Sweep<'_> {
         loop {
             let rate = match search.next_rate() {
                 Ok(rate) => rate,
-                Err(end) => return Ok(end),
+                Err(end) => return self.probe(result).map(|()| end),
             };
             let run = self.measure_step(workload, rate)?;
             self.report.describe(&run);
@@ -329,6 +329,26 @@ impl Sweep<'_> {
             search.record(rate, step.verdict == Verdict::Passed);
             result.add(step, run);
         }
+    }
+
+    /// With `--rate`, overloads the brokers until a resource runs out. These runs decide no
+    /// headroom, so their warnings are not reported.
+    fn probe(&mut self, result: &mut WorkloadResult) -> Result<()> {
+        let rate_max = self.args.limits(result.workload.record_size)?.max_rate;
+        let is_sizing = self.args.rate.is_some();
+        let is_wanted = |rate: &u64| is_sizing && *rate <= rate_max;
+        while let Some(rate) = Shortage::next_probe_rate(&result.shortages).filter(is_wanted) {
+            let run = self.measure_step(result.workload, rate)?;
+            if let Some(reason) = self.disturbance(&run) {
+                let text = format!("stopped looking for the resource that runs out: {reason}");
+                self.report.warnings.push(text);
+                break;
+            }
+            let step = Step::new(rate, &run, self.report.p99_bound_us);
+            note(format!("  looking for a resource at {step}"));
+            result.shortages.push(Shortage::of(&step, &run));
+        }
+        Ok(())
     }
 
     /// Returns why a step of a search from `--rate` does not count.

@@ -175,7 +175,7 @@ pub(super) struct WorkloadResult {
     pub(super) steps: Vec<Step>,
     /// The whole report of `highest` or, if no step passed, of the last one.
     pub(super) run: Option<ProduceReport>,
-    /// One for each step that failed.
+    /// One for each step that failed, and for each later run that looked for a resource.
     #[serde(skip)]
     pub(super) shortages: Vec<Shortage>,
 }

@@ -1,6 +1,6 @@
 //! The result of `bench sweep --rate`: whether a load passes in each mode, and what limits it.
 //!
-//! **Invariant:** a resource is named only if a step that failed has measured it as used up.
+//! **Invariant:** a resource is named only if a run above the limit has measured it as used up.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -19,10 +19,10 @@ use crate::output::outputs::Report;
 use crate::output::report::{ProduceReport, host_text, sections};
 
 const LINE_COUNT_MAX: usize = 12;
-/// A step up to this many times the lowest failed rate can show what was running out there.
-const EVIDENCE_FACTOR_MAX: u64 = 2;
+/// Runs up to this many times the lowest failed rate look for the resource that runs out first.
+const PROBE_FACTOR_MAX: u64 = 16;
 
-/// What a failed step has used up.
+/// What a run above the limit has used up.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Shortage {
     pub(super) resource: Resource,
@@ -30,7 +30,7 @@ pub(super) struct Shortage {
     percent: Option<u8>,
     text: String,
     offered_per_s: u64,
-    /// The main cause of the slowest requests, if no resource explains them.
+    /// The main cause of the slowest requests at the limit, if no resource explains them.
     cause: Option<String>,
 }
 
@@ -56,17 +56,29 @@ impl Shortage {
         )
     }
 
-    /// Returns that of the lowest failed step. The p99 often exceeds its bound shortly before a
-    /// resource is used up, so a slightly higher step may stand in for one without a resource.
-    fn first(all: &[Shortage]) -> Option<&Shortage> {
+    /// Returns the rate of one more run, as long as no run has used up a resource. The p99 usually
+    /// exceeds its bound well before that, so the search itself rarely gets there.
+    pub(super) fn next_probe_rate(all: &[Shortage]) -> Option<u64> {
+        let rates = all.iter().map(|it| it.offered_per_s);
+        let (lowest, rate) = (rates.clone().min()?, rates.max()?.checked_mul(2)?);
+        let is_unknown = all.iter().all(|it| it.resource == Resource::Unknown);
+        (is_unknown && rate <= lowest.saturating_mul(PROBE_FACTOR_MAX)).then_some(rate)
+    }
+
+    /// Returns that of the lowest failed step. If it used up nothing, returns the brokers' resource
+    /// that ran out next, with that step's cause.
+    fn first(all: &[Shortage]) -> Option<Shortage> {
         let lowest = all.iter().min_by_key(|it| it.offered_per_s)?;
-        if lowest.resource != Resource::Unknown {
-            return Some(lowest);
-        }
-        let rate_max = lowest.offered_per_s.saturating_mul(EVIDENCE_FACTOR_MAX);
-        let near = all.iter().filter(|it| it.offered_per_s <= rate_max);
-        let named = near.filter(|it| it.resource != Resource::Unknown && !it.is_of_clients());
-        named.min_by_key(|it| it.offered_per_s).or(Some(lowest))
+        let is_named = |it: &&Shortage| it.resource != Resource::Unknown && !it.is_of_clients();
+        let next = all
+            .iter()
+            .filter(is_named)
+            .min_by_key(|it| it.offered_per_s);
+        let next = next.filter(|_| lowest.resource == Resource::Unknown);
+        Some(Shortage {
+            cause: lowest.cause.clone(),
+            ..next.unwrap_or(lowest).clone()
+        })
     }
 }
 
@@ -100,7 +112,8 @@ impl ModeResult {
     pub(super) fn of(result: &WorkloadResult) -> ModeResult {
         let at_rate = result.steps.first().copied();
         let runs_out = Shortage::first(&result.shortages);
-        let lacks_client_cores = runs_out.is_some_and(|it| it.resource == Resource::ClientCores);
+        let resource = runs_out.as_ref().map(|it| it.resource);
+        let lacks_client_cores = resource == Some(Resource::ClientCores);
         let outcome = match at_rate.map(|it| it.verdict) {
             Some(Verdict::Passed) => Outcome::Passes,
             Some(_) if !lacks_client_cores => Outcome::Fails,
@@ -114,8 +127,8 @@ impl ModeResult {
             at_rate,
             headroom: result.highest.zip(at_rate).map(ratio),
             headroom_is_lower_bound: result.ended_by != End::Converged
-                || runs_out.is_some_and(Shortage::is_of_clients),
-            runs_out: runs_out.cloned(),
+                || runs_out.as_ref().is_some_and(Shortage::is_of_clients),
+            runs_out,
             record_size: result.workload.record_size,
             ended_by: result.ended_by,
         }

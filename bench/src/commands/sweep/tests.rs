@@ -4,7 +4,7 @@ use ringlog_broker::profile::Resource;
 use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult};
 use super::scales;
 use super::search::{End, GROWTH, Limits, PRECISION, Search};
-use super::sizing::{ModeResult, Outcome, SizingReport};
+use super::sizing::{ModeResult, Outcome, Shortage, SizingReport};
 use crate::commands::cli::{Cli, Command};
 use crate::load::end_to_end::EndToEndReport;
 use crate::output::report::ProduceReport;
@@ -293,7 +293,7 @@ fn size(limit: u64, used_up_from: u64, is_producer: bool) -> WorkloadResult {
         growth: 2.0,
         ..LIMITS
     };
-    sweep(10_000, limits, |rate| {
+    let model = |rate| {
         let mut run = run(rate, 1e9, if rate <= limit { 1e3 } else { 1e6 });
         run.settings.rate = Some(rate);
         run.rate.elapsed_s = 5.0;
@@ -305,21 +305,29 @@ fn size(limit: u64, used_up_from: u64, is_producer: bool) -> WorkloadResult {
             run.busiest_threads.shard_share = Some(share);
         }
         run
-    })
+    };
+    let mut result = sweep(10_000, limits, model);
+    while let Some(rate) = Shortage::next_probe_rate(&result.shortages) {
+        let run = model(rate);
+        let step = Step::new(rate, &run, BOUND_US);
+        result.shortages.push(Shortage::of(&step, &run));
+    }
+    result
 }
 
 #[test]
-fn a_resource_is_named_only_if_a_step_near_the_limit_used_it_up() {
+fn a_resource_is_named_only_if_a_run_above_the_limit_used_it_up() {
     use Outcome::{Fails, Passes, Undecided};
     use Resource::{ClientCores, Shard, Unknown};
     for (limit, used_up_from, is_producer, expected) in [
         (30_000, 25_000, false, (Passes, Shard, false)),
         (30_000, 40_000, false, (Passes, Shard, false)),
-        (30_000, u64::MAX, false, (Passes, Unknown, false)),
+        (30_000, 300_000, false, (Passes, Shard, false)),
+        (30_000, 600_000, false, (Passes, Unknown, false)),
         (30_000, 25_000, true, (Passes, ClientCores, true)),
         (30_000, 40_000, true, (Passes, Unknown, false)),
         (6000, 5000, false, (Fails, Shard, false)),
-        (1000, 10_000, false, (Fails, Unknown, false)),
+        (1000, 10_000, false, (Fails, Shard, false)),
         (6000, 5000, true, (Undecided, ClientCores, true)),
     ] {
         let result = ModeResult::of(&size(limit, used_up_from, is_producer));
