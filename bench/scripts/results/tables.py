@@ -15,8 +15,7 @@ BROKERS = {
 }
 # A Ringlog and the Kafka to which it is compared.
 Pair = tuple[str, str]
-KILL_SAFE, POWER_SAFE = ("ringlog-kill-safe", "kafka"), ("ringlog", "kafka-flush")
-EQUAL_PAIRS = (KILL_SAFE, POWER_SAFE)
+EQUAL_PAIRS = (("ringlog-kill-safe", "kafka"), ("ringlog", "kafka-flush"))
 DEFAULTS = ("ringlog", "kafka")
 
 

@@ -60,7 +60,8 @@ impl Shortage {
     /// exceeds its bound well before that, so the search itself rarely gets there.
     pub(super) fn next_probe_rate(all: &[Shortage]) -> Option<u64> {
         let rates = all.iter().map(|it| it.offered_per_s);
-        let (lowest, rate) = (rates.clone().min()?, rates.max()?.checked_mul(2)?);
+        let lowest = rates.clone().min()?;
+        let rate = rates.max()?.checked_mul(2)?;
         let is_unknown = all.iter().all(|it| it.resource == Resource::Unknown);
         (is_unknown && rate <= lowest.saturating_mul(PROBE_FACTOR_MAX)).then_some(rate)
     }

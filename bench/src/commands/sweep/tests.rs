@@ -324,6 +324,7 @@ fn a_resource_is_named_only_if_a_run_above_the_limit_used_it_up() {
         (30_000, 40_000, false, (Passes, Shard, false)),
         (30_000, 300_000, false, (Passes, Shard, false)),
         (30_000, 600_000, false, (Passes, Unknown, false)),
+        (30_000, u64::MAX, false, (Passes, Unknown, false)),
         (30_000, 25_000, true, (Passes, ClientCores, true)),
         (30_000, 40_000, true, (Passes, Unknown, false)),
         (6000, 5000, false, (Fails, Shard, false)),
