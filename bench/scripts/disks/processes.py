@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +38,8 @@ JAVA = [
     "java", "-server", "-Xms1G", "-Xmx1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
     "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent",
     "-XX:MaxInlineLevel=15", "-XX:+PerfDisableSharedMem", "-Dlog4j2.level=INFO",
+    # The CPU time of a compiler thread that ends could not be attributed.
+    "-XX:-UseDynamicNumberOfCompilerThreads",
 ]
 # COMPARE.md gives the reason for each.
 KAFKA_SETTINGS = [
@@ -146,6 +149,12 @@ class Process:
         return self.stdout.read_text()
 
 
+def cpu_s(stat: Path) -> float:
+    """Reads the CPU time of a process or a thread from its file in /proc."""
+    user_ticks, system_ticks = map(int, stat.read_text().rpartition(")")[2].split()[11:13])
+    return (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK")
+
+
 class Broker(NodeProcess):
     """A node that runs on its site's clock, and ends with this process."""
 
@@ -157,9 +166,21 @@ class Broker(NodeProcess):
 
     def cpu_s(self) -> float:
         """Returns the CPU time of all threads so far, including the kernel's io_uring workers."""
-        fields = Path(f"/proc/{self.child.pid}/stat").read_text().rpartition(")")[2].split()
-        user_ticks, system_ticks = map(int, fields[11:13])
-        return (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK")
+        return cpu_s(Path(f"/proc/{self.child.pid}/stat"))
+
+    @cached_property
+    def compiler_threads(self) -> list[Path]:
+        threads = []
+        for thread in Path(f"/proc/{self.child.pid}/task").iterdir():
+            # Other threads may end meanwhile.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if (thread / "comm").read_text().endswith(" CompilerThre\n"):
+                    threads.append(thread)
+        return threads
+
+    def compiler_s(self) -> float:
+        """Returns the CPU time of a JVM's JIT compiler so far."""
+        return sum(cpu_s(it / "stat") for it in self.compiler_threads)
 
 
 @dataclass(frozen=True)

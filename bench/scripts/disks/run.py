@@ -34,6 +34,9 @@ KAFKA_UNLIMITED_SIZE = 16 << 20
 WRITTEN_FRACTION_MIN = 0.95
 # How the reason begins with which `bench` rejects a run for the CPU time of its clients.
 CPU_REASON = "the clients took "
+# A JVM whose JIT compiler uses more of a core still runs slow code, and delays the clients.
+COMPILER_CORES_MAX = 0.1
+COLD_REASON = "the JIT compiler was still busy"
 
 Load = Producer | ForeignProducer
 
@@ -42,6 +45,7 @@ Load = Producer | ForeignProducer
 class Sample:
     at: float
     cpu_s: float
+    compiler_s: float
     # Of the data disks, then of the journals' disks if there are any.
     counts: list[list[Counts]]
 
@@ -58,7 +62,8 @@ class Meter:
         groups = (it for it in (self.cluster.data_disks, self.cluster.journal_disks) if it)
         counts = [[disk.counts() for disk in group] for group in groups]
         cpu_s = sum(it.cpu_s() for it in self.cluster.brokers)
-        self.samples.append(Sample(self.clock.now(), cpu_s, counts))
+        compiler_s = sum(it.compiler_s() for it in self.cluster.brokers)
+        self.samples.append(Sample(self.clock.now(), cpu_s, compiler_s, counts))
 
     def written_size(self) -> int:
         """Returns what the first data disk has written since the first sample."""
@@ -247,6 +252,8 @@ class Run:
         invalid = {reason for it in reports for reason in it.json["invalid"]}
         if self.clock.is_slow:
             invalid = {it for it in invalid if not it.startswith(CPU_REASON)}
+        elif last.compiler_s - first.compiler_s > COMPILER_CORES_MAX * (last.at - first.at):
+            invalid.add(COLD_REASON)
         if any(it.discarded_read_count for group in last.counts for it in group):
             invalid.add("the broker read records that a fast drive does not keep")
         disks = [usage(first, last, it, rate, self.limits) for it in range(len(last.counts))]
