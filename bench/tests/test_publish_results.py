@@ -311,7 +311,7 @@ class Regeneration(unittest.TestCase):
         return subprocess.run([program], env=environment, capture_output=True, text=True).stderr
 
     def test_the_parts_measure_each_published_case_once(self):
-        self.regenerate(f"{self.PARTS} slow-node")
+        self.regenerate(f"{self.PARTS} checkpoints slow-node")
         work = self.root / "target/results"
         emulated = disks.load(work)
         self.assertEqual(len({json.dumps(it["case"]) for it in emulated}), len(emulated))

@@ -30,7 +30,7 @@ SLOW_OVERRUN_S = 10
 # Kafka flushes several files for each new partition, which would take minutes in slow time. The
 # limits therefore apply once the load has written this much.
 KAFKA_UNLIMITED_SIZE = 16 << 20
-# A disk that wrote less of the acknowledged bytes has left the rest in Kafka's page cache.
+# A disk that wrote less of the acknowledged bytes has left the rest in the page cache.
 WRITTEN_FRACTION_MIN = 0.95
 # How the reason begins with which `bench` rejects a run for the CPU time of its clients.
 CPU_REASON = "the clients took "
@@ -258,7 +258,7 @@ class Run:
             invalid.add("the broker read records that a fast drive does not keep")
         disks = [usage(first, last, it, rate, self.limits) for it in range(len(last.counts))]
         written = disks[0].bytes_per_acknowledged_byte
-        if self.starts_unlimited and not offered_rate and written < WRITTEN_FRACTION_MIN:
+        if self.mode == "kill-safe" and not offered_rate and written < WRITTEN_FRACTION_MIN:
             invalid.add(f"the disk wrote only {written:.0%} of the acknowledged bytes")
         return Figures(
             share=rate / self.limits.bytes_per_second,

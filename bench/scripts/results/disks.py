@@ -34,8 +34,8 @@ class Load(NamedTuple):
 
 PARTS = (
     "emulated", "latency", "ext4", "small-drives", "server-nvme", "desktop-nvme", "sata", "raid",
-    "cluster", "variants-shards", "variants-ext4", "variants-journal", "variants-nvme",
-    "variants-quiet",
+    "checkpoints", "cluster", "variants-shards", "variants-ext4", "variants-journal",
+    "variants-nvme", "variants-quiet",
 )
 DRIVE_TITLES = {
     "gp3": "Cloud volume",

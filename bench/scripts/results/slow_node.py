@@ -14,8 +14,8 @@ METHOD = (
     "figure is the worst of four clients, and counts from when a record was due. The last starts "
     "2 s after the node has left every ISR, or 2 s after the fault. It omits a stalled client, "
     "which waited for earlier records until the end. Without a flush, Kafka acknowledges from the "
-    "page cache, which holds this load for the whole time. Its three JVMs share the cores, so "
-    "their compilers can raise its p99."
+    "page cache, which holds this load for the whole time. Its three JVMs share the cores with "
+    "the clients, which can raise its p99."
 )
 
 
