@@ -1,5 +1,7 @@
 //! The options of `bench sweep`, and its runs.
 
+use std::ops::ControlFlow;
+
 use anyhow::{Context, Result, ensure};
 use clap::{Arg, Args, value_parser};
 use ringlog_client::client::{Acks, ClientProperties};
@@ -331,23 +333,25 @@ impl Sweep<'_> {
         }
     }
 
-    /// With `--rate`, overloads the brokers until a resource runs out. These runs decide no
-    /// headroom, so their warnings are not reported.
+    /// With `--rate`, looks for the resource that runs out. These runs decide no headroom, so their
+    /// warnings are not reported.
     fn probe(&mut self, result: &mut WorkloadResult) -> Result<()> {
-        let rate_max = self.args.limits(result.workload.record_size)?.max_rate;
-        let is_sizing = self.args.rate.is_some();
-        let is_wanted = |rate: &u64| is_sizing && *rate <= rate_max;
-        while let Some(rate) = Shortage::next_probe_rate(&result.shortages).filter(is_wanted) {
-            let run = self.measure_step(result.workload, rate)?;
+        if self.args.rate.is_none() {
+            return Ok(());
+        }
+        let workload = result.workload;
+        let rate_max = self.args.limits(workload.record_size)?.max_rate;
+        let reason = Shortage::probe(&mut result.shortages, rate_max, |rate| {
+            let run = self.measure_step(workload, rate)?;
             if let Some(reason) = self.disturbance(&run) {
-                let text = format!("stopped looking for the resource that runs out: {reason}");
-                self.report.warnings.push(text);
-                break;
+                return Ok(ControlFlow::Break(reason));
             }
             let step = Step::new(rate, &run, self.report.p99_bound_us);
             note(format!("  looking for a resource at {step}"));
-            result.shortages.push(Shortage::of(&step, &run));
-        }
+            Ok(ControlFlow::Continue(Shortage::of(&step, &run)))
+        })?;
+        let warning = |it| format!("stopped looking for the resource that runs out: {it}");
+        self.report.warnings.extend(reason.map(warning));
         Ok(())
     }
 

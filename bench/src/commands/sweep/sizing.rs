@@ -3,6 +3,7 @@
 //! **Invariant:** a resource is named only if a run above the limit has measured it as used up.
 
 use std::fmt::{self, Display, Formatter};
+use std::ops::ControlFlow;
 
 use anyhow::Result;
 use ringlog_broker::profile::Resource;
@@ -56,9 +57,28 @@ impl Shortage {
         )
     }
 
-    /// Returns the rate of one more run, as long as no run has used up a resource. The p99 usually
-    /// exceeds its bound well before that, so the search itself rarely gets there.
-    pub(super) fn next_probe_rate(all: &[Shortage]) -> Option<u64> {
+    /// Overloads the brokers until a resource runs out. The p99 usually exceeds its bound well
+    /// before that, so the search itself rarely gets there.
+    ///
+    /// `measure` breaks with the reason if its run is invalid. Returns why the runs ended early.
+    pub(super) fn probe(
+        all: &mut Vec<Shortage>,
+        rate_max: u64,
+        mut measure: impl FnMut(u64) -> Result<ControlFlow<String, Shortage>>,
+    ) -> Result<Option<String>> {
+        while let Some(rate) = Shortage::next_probe_rate(all) {
+            if rate > rate_max {
+                return Ok(Some("the next run would exceed --max-rate".to_owned()));
+            }
+            match measure(rate)? {
+                ControlFlow::Continue(shortage) => all.push(shortage),
+                ControlFlow::Break(reason) => return Ok(Some(reason)),
+            }
+        }
+        Ok(None)
+    }
+
+    fn next_probe_rate(all: &[Shortage]) -> Option<u64> {
         let rates = all.iter().map(|it| it.offered_per_s);
         let lowest = rates.clone().min()?;
         let rate = rates.max()?.checked_mul(2)?;

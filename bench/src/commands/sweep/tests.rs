@@ -1,3 +1,5 @@
+use std::ops::ControlFlow;
+
 use clap::Parser;
 use ringlog_broker::profile::Resource;
 
@@ -307,12 +309,38 @@ fn size(limit: u64, used_up_from: u64, is_producer: bool) -> WorkloadResult {
         run
     };
     let mut result = sweep(10_000, limits, model);
-    while let Some(rate) = Shortage::next_probe_rate(&result.shortages) {
-        let run = model(rate);
-        let step = Step::new(rate, &run, BOUND_US);
-        result.shortages.push(Shortage::of(&step, &run));
-    }
+    let measure = |rate| Ok(ControlFlow::Continue(shortage(rate, &model(rate))));
+    let reason = Shortage::probe(&mut result.shortages, u64::MAX, measure);
+    assert_eq!(reason.unwrap(), None);
     result
+}
+
+fn shortage(rate: u64, run: &ProduceReport) -> Shortage {
+    Shortage::of(&Step::new(rate, run, BOUND_US), run)
+}
+
+#[test]
+fn the_search_for_a_resource_says_why_it_ended_early() {
+    let slow = |rate| shortage(rate, &run(rate, 1e9, 1e6));
+    let too_high = "the next run would exceed --max-rate";
+    for (rate_max, invalid_from, run_count, reason) in [
+        (16_000, u64::MAX, 4, None),
+        (15_999, u64::MAX, 3, Some(too_high)),
+        (1000, u64::MAX, 0, Some(too_high)),
+        (u64::MAX, 4000, 1, Some("steal time")),
+    ] {
+        let mut all = vec![slow(1000)];
+        let found = Shortage::probe(&mut all, rate_max, |rate| {
+            assert!(rate <= rate_max);
+            Ok(if rate < invalid_from {
+                ControlFlow::Continue(slow(rate))
+            } else {
+                ControlFlow::Break("steal time".to_owned())
+            })
+        });
+        assert_eq!(found.unwrap().as_deref(), reason);
+        assert_eq!(all.len(), 1 + run_count);
+    }
 }
 
 #[test]
