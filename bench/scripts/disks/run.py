@@ -258,7 +258,8 @@ class Run:
             invalid.add("the broker read records that a fast drive does not keep")
         disks = [usage(first, last, it, rate, self.limits) for it in range(len(last.counts))]
         written = disks[0].bytes_per_acknowledged_byte
-        if self.mode == "kill-safe" and not offered_rate and written < WRITTEN_FRACTION_MIN:
+        can_lag = self.starts_unlimited or self.mode == "kill-safe"
+        if can_lag and not offered_rate and written < WRITTEN_FRACTION_MIN:
             invalid.add(f"the disk wrote only {written:.0%} of the acknowledged bytes")
         return Figures(
             share=rate / self.limits.bytes_per_second,
